@@ -50,11 +50,19 @@ const summaries: Readonly<Record<string, Summary>> = {
     ],
   },
   release: {
-    options: 'out type best calibration base spread overwrite dry-run detach verbose',
+    options: 'out type publish delete-uploaded calibration base spread overwrite dry-run detach',
     brief: BRIEF_CALIBRATION,
     examples: [
-      'release org/name --best --out releases',
+      'release org/name --publish me/name-GGUF',
       'release org/one org/two --type Q4_K_M,Q8_0 --out releases --detach',
+    ],
+  },
+  update: {
+    options: 'add remove chat-template message check dry-run delete-uploaded overwrite yes',
+    examples: [
+      'update me/name-GGUF',
+      'update me/name-GGUF --add IQ4_XS',
+      'update --check me/one-GGUF me/two-GGUF',
     ],
   },
   plan: {
@@ -99,7 +107,7 @@ const summaries: Readonly<Record<string, Summary>> = {
 const commandGroups: Readonly<Record<string, Names>> = {
   'Model commands:':
     'dashboard choose quantize release plan score tune imatrix convert mmproj recipe',
-  'Release commands:': 'publish verify reproduce',
+  'Release commands:': 'publish update verify reproduce',
   'GGUF commands:': 'import inspect split merge retouch',
   'Queue commands:': 'runs attach cancel retry status',
   'Cluster commands:':

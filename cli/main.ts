@@ -31,6 +31,7 @@ import { addScoreCommand } from './commands/score.ts';
 import { addServiceCommands } from './commands/service.ts';
 import { explainUsageError, suggestCommand } from './commands/suggest-command.ts';
 import { addTuneCommand } from './commands/tune.ts';
+import { addUpdateCommand } from './commands/update.ts';
 import { addVerifyCommand } from './commands/verify.ts';
 import { withPages } from './docs-links.ts';
 import { commandFaults } from './faults.ts';
@@ -65,6 +66,7 @@ const program = new Command('quantd')
   });
 
 addReleaseCommand(program);
+addUpdateCommand(program);
 addQuantizeCommand(program);
 addPlanCommand(program);
 addConvertCommand(program);

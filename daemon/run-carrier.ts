@@ -8,7 +8,13 @@ import { join } from 'node:path';
 import { withoutTextNames } from '../proto/encoding/redact.ts';
 import type { Report, RunEvent } from '../proto/events/events.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
-import { isQueued, isTrial, placeOf, type RunRecord } from '../proto/formats/run-record.ts';
+import {
+  isCheck,
+  isQueued,
+  isTrial,
+  placeOf,
+  type RunRecord,
+} from '../proto/formats/run-record.ts';
 import type { RunRequest } from '../proto/requests/requests.ts';
 import { errorText, type LogFile } from './adapters/disk/log-file.ts';
 import { outputFreeSpace } from './adapters/disk/output-files.ts';
@@ -26,7 +32,7 @@ import { findNamedOutput } from './roles/runs/output-paths.ts';
 import { outputFaults } from './roles/shared/faults.ts';
 import { isWorking } from './roles/shared/offers.ts';
 import type { Dispatcher } from './roles/spread/dispatcher.ts';
-import { spreadRun } from './roles/spread/spread-run.ts';
+import { spreadAndPublish } from './roles/spread/spread-and-publish.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 
 export interface RunPeers {
@@ -66,6 +72,7 @@ const SPREAD_PLAN_NOTICE =
 const SHARED_KINDS: readonly RunRequest['kind'][] = [
   'quantize',
   'release',
+  'update',
   'imatrix',
   'score',
   'tune',
@@ -112,7 +119,8 @@ export class RunCarrier {
       await peers?.probed();
       const ports = { ...commandPorts, ...costs.ports, watch };
       const open = { request, ports, report: note, drain };
-      const runOrdinary = (): Promise<void> => this.#runOrdinary(open, isBeside ? 'now' : 'queued');
+      const runOrdinary = (once = request, onEvent: Report = note): Promise<void> =>
+        this.#runOrdinary({ ...open, request: once, report: onEvent }, isBeside ? 'now' : 'queued');
       const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
       if (spreads && isTrial(request)) {
         note({ type: 'notice', text: SPREAD_PLAN_NOTICE });
@@ -121,15 +129,14 @@ export class RunCarrier {
         // The watch would take the time left of a stage for that of the run.
         const tell: Report = (event) => (event.type === 'progress' ? report(event) : note(event));
         const stopReporting = reportWaiting(this.#turnParts(open, 'queued', ['home', 'guests']));
-        const context = { run, ports, dispatcher, report: tell, drain, runOrdinary };
-        await spreadRun(request, context).finally(stopReporting);
+        const context = { run, ports, dispatcher, report: tell, drain };
+        await spreadAndPublish(request, context, runOrdinary).finally(stopReporting);
       } else await runOrdinary();
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       log.write('info', `${request.kind} is done after ${seconds} s`, { run });
     } catch (error) {
-      const isWanted = error instanceof FaultError && error.kind.exit === exitCodes.interrupted;
-      const level = isWanted ? 'info' : 'error';
-      log.write(level, `${request.kind} has ended: ${masked(errorText(error))}`, { run });
+      const { level, why } = describeEnd(error, request);
+      log.write(level, `${request.kind} has ended: ${masked(why)}`, { run });
       throw error;
     } finally {
       watches.end(run, !isTrial(request));
@@ -191,6 +198,16 @@ export class RunCarrier {
       await startRun(request, ports, report, drain);
     });
   }
+}
+
+function describeEnd(
+  error: unknown,
+  request: RunRequest,
+): { level: 'info' | 'error'; why: string } {
+  const isWanted = error instanceof FaultError && error.kind.exit === exitCodes.interrupted;
+  if (!isWanted) return { level: 'error', why: errorText(error) };
+  // The command line stops its check as soon as it knows enough.
+  return { level: 'info', why: isCheck(request) ? 'it was only checked' : errorText(error) };
 }
 
 /** Whether the error may mean that the disk of `folder` lacks space. */

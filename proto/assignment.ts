@@ -46,6 +46,7 @@ export const assignment = z.strictObject({
       ...{ imatrix: true, calibration: true, mtp: true, card: true, addRebuilt: true },
       ...{ keepSource: true, keepMoments: true, stream: true, assembly: true, called: true },
       ...{ overwrite: true, replaceTypes: true, dryRun: true, isStrict: true },
+      publish: true,
       keepExisting: true,
       isForecast: true,
     })

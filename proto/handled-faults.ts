@@ -22,6 +22,18 @@ export const handledFaults = {
     what: 'the hub cannot be reached',
     hint: 'check the connection, or choose a mirror with --hub-url; the same command continues',
   },
+  otherSigner: {
+    code: 'QD-6901',
+    exit: exitCodes.usage,
+    what: 'another key has signed this release, and an update would sign its files as yours',
+    hint: 'if you trust that key, add --signer with it',
+  },
+  otherTensors: {
+    code: 'QD-6902',
+    exit: exitCodes.usage,
+    what: 'the tensors of the release cannot be kept',
+    hint: 'add --overwrite to quantize everything again',
+  },
   hubOffline: {
     code: 'QD-2526',
     exit: exitCodes.input,

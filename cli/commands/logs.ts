@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { exitCodes } from '../../proto/fault.ts';
 import { LOG_FOLDER, type LogEntry } from '../../proto/formats/log-entry.ts';
+import { DRY_RUNS_FROM } from '../../proto/formats/run-record.ts';
 import { dataDirectory } from '../client/daemon.ts';
 import { LogReader } from '../client/log-reader.ts';
 import { printJson, printVerbatim, writeLines } from '../format.ts';
@@ -56,7 +57,8 @@ export function addLogsCommand(program: Command): void {
 
 /** `TIME LEVEL MACHINE RUN TEXT`; further lines of a text are indented. */
 export function renderEntry({ time, level, machine, run, text }: LogEntry): string[] {
-  const name = run === undefined ? '-' : String(run).slice(0, RUN_CHARACTERS_MAX);
+  const isDry = typeof run === 'number' && run > DRY_RUNS_FROM;
+  const name = isDry ? 'dry run' : String(run ?? '-').slice(0, RUN_CHARACTERS_MAX);
   const [first = '', ...others] = text.split('\n');
   const line = `${time} ${level.padEnd(5)} ${machine} ${name.padEnd(RUN_CHARACTERS_MAX)} ${first}`;
   return [line, ...others.map((other) => `  ${other}`)];

@@ -16,7 +16,7 @@ import { collect } from '../options/option-values.ts';
 import { deleteUploadedOption, messageOption } from '../options/publish-options.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
-import { isAnsweredYes, type Terminal } from '../run/confirm-run.ts';
+import { isAnsweredYes, isPerson, type Terminal } from '../run/confirm-run.ts';
 import { showRun } from '../run/show-run.ts';
 import { submit } from '../run/submit.ts';
 import { resolve } from '../system/paths.ts';
@@ -90,8 +90,7 @@ export async function showPublish(
   terminal: Terminal,
 ): Promise<number> {
   const { request } = submission;
-  const isPerson = terminal.in.isTTY && terminal.err.isTTY && !terminal.json;
-  if (!isPerson || request.kind !== 'publish' || request.confirmed || request.dryRun) {
+  if (!isPerson(terminal) || request.kind !== 'publish' || request.confirmed || request.dryRun) {
     return await showRun(client, submission, terminal);
   }
   let plan: PublishPlan | undefined;

@@ -13,6 +13,7 @@ import type { QuantizeRequest } from '../../proto/requests/requests.ts';
 import { runAndImport } from '../import/import-outputs.ts';
 import { allowOption } from '../options/allow-option.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
+import { withHeaderOptions } from '../options/header-options.ts';
 import { noMtpOption } from '../options/mtp-option.ts';
 import {
   collect,
@@ -200,7 +201,8 @@ export function withRecipeOptions(command: Command) {
     '<source>',
     'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] on a hub',
   );
-  const described = withGroup(withGroup(sourced, withOutputOptions), withSizeOptions);
+  const typed = withGroup(withGroup(sourced, withOutputOptions), withHeaderOptions<[], None>);
+  const described = withGroup(typed, withSizeOptions);
   const measured = withGroup(
     withGroup(described, withRefineOptions),
     withCalibrationOptions<[], None>,
@@ -231,7 +233,7 @@ function withRefineOptions(command: Command) {
 function likeOption() {
   return new Option(
     '--like <file>',
-    'take the tensor types of this GGUF: a path, or org/name:TYPE on a hub (docs/recipe.md)',
+    'take the tensor types of a GGUF (a path, or org/name:TYPE), or all sizes of a release (docs/recipe.md)',
   ).conflicts('recipe');
 }
 
@@ -391,6 +393,8 @@ export function recipeFields(
     excludeWeights: options.excludeWeights,
     overrideKv: options.overrideKv,
     metadata: options.metadata,
+    chatTemplate: options.chatTemplate,
+    by: options.by,
     mmproj: options.mmproj,
     allow: options.allow,
     compat: options.compat,

@@ -5,10 +5,18 @@
  */
 
 import type { Command } from 'commander';
+import { MODEL_PLACEHOLDER, type Publishing } from '../../proto/requests/publishing.ts';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list } from '../options/option-values.ts';
-import { type OptionsOf, spreadOption, withQueueOptions } from '../options/shared-options.ts';
-import { headFields, sourcesOf, withMoreSources } from '../options/source-options.ts';
+import { publishingOf, withPublishOptions } from '../options/publish-options.ts';
+import {
+  type None,
+  type OptionsOf,
+  spreadOption,
+  withGroup,
+  withQueueOptions,
+} from '../options/shared-options.ts';
+import { headFields, hubOf, sourcesOf, withMoreSources } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
 import { resolve } from '../system/paths.ts';
@@ -21,25 +29,48 @@ export function addReleaseCommand(program: Command): void {
     .description(
       'build a folder that is ready to upload: GGUFs, imatrix, model card, lockfile, checksums',
     );
-  const release = withReleaseOptions(command)
+  const release = withGroup(withReleaseOptions(command), withPublishOptions<[], None>)
     .option('-y, --yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'show sizes and estimated time; write nothing')
-    .addHelpText('after', '\nAfterwards: quantd publish, quantd verify or quantd reproduce.');
+    .addHelpText(
+      'after',
+      '\nAfterwards: quantd publish, quantd update, quantd verify or quantd reproduce.',
+    );
   withMoreSources(withQueueOptions(release)).action((first, more, options) => {
     const sources = sourcesOf(first, more, options, command);
+    const publish = checkPublishing(publishingOf(options), sources.length, command);
     const requests = sources.map((source) => ({
       ...releaseRequest(source, options, command),
+      // The folder's own repository may have outputs, even if the source is local.
+      hub: hubOf(options, publish ? 'upload' : 'download'),
+      publish,
       dryRun: options.dryRun,
     }));
     return submit({ ...options, sources }, requests, options.dryRun && showPlan);
   });
 }
 
+function checkPublishing(
+  wanted: Publishing,
+  sources: number,
+  command: Usage,
+): Publishing | undefined {
+  const { repository } = wanted;
+  if (repository === undefined && Object.values(wanted).some(Boolean))
+    command.error('error: --delete-uploaded, --message, --private and --public need --publish');
+  if (sources > 1 && repository?.includes(MODEL_PLACEHOLDER) === false)
+    command.error(
+      `error: several models need a repository each: --publish 'ORG/${MODEL_PLACEHOLDER}-GGUF'`,
+    );
+  return repository === undefined ? undefined : wanted;
+}
+
 export function withReleaseOptions(command: Command) {
   return withScoringOptions(withRecipeOptions(command))
-    .requiredOption(
+    .option(
       '-o, --out <dir>',
       'parent directory of <Model>-GGUF; a release there is resumed or extended',
+      '.',
     )
     .option('--overwrite', 'overwrite the outputs of another run')
     .option('--replace-types', 'list only these types in the release, not those that it had before')

@@ -1,9 +1,11 @@
 /** The options of the commands that read a release from a hub, or upload one. */
 
-import { Option } from 'commander';
+import { type Command, Option, type OptionValues } from 'commander';
 import { HUB_PREFIX, parseHubName } from '../../proto/hub-name.ts';
+import type { Publishing } from '../../proto/requests/publishing.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { resolve } from '../system/paths.ts';
+import type { None, OptionsOf } from './shared-options.ts';
 import { type HubOptions, hubOf, sourceOf } from './source-options.ts';
 
 export function messageOption() {
@@ -24,4 +26,27 @@ export function releaseFields(
   // Nobody names a repository like a file, so that is a mistyped path.
   if (!isName || /^[^/]+\/[^/]+\.(gguf|json)$/.test(given)) return { release: resolve(given) };
   return { release, hub: hubOf(options) };
+}
+
+export function withPublishOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return command
+    .option(
+      '--publish <org/name>',
+      "upload the release to this repository; {model} stands for the model's name",
+    )
+    .addOption(deleteUploadedOption())
+    .addOption(messageOption())
+    .option('--private', 'create a private repository, and refuse a public one')
+    .addOption(
+      new Option('--public', 'create a public repository, and refuse a private one').conflicts(
+        'private',
+      ),
+    );
+}
+
+export function publishingOf(options: OptionsOf<typeof withPublishOptions<[], None>>): Publishing {
+  const { publish: repository, message, deleteUploaded } = options;
+  return { repository, message, deleteUploaded, private: options.private, public: options.public };
 }

@@ -63,6 +63,11 @@ export interface Terminal extends Screen {
   readonly in: NodeJS.ReadStream;
 }
 
+/** Whether somebody is there to answer a question. */
+export function isPerson({ in: input, err, json }: Terminal): boolean {
+  return input.isTTY === true && err.isTTY === true && !json;
+}
+
 /**
  * Shows the estimate of a run that will take long and asks whether to start it. Only a person at a terminal is
  * asked.
@@ -74,8 +79,7 @@ export async function confirmRun(
   terminal: Terminal,
 ): Promise<boolean> {
   const trial = dryRunOf(request);
-  const isTerminal = terminal.in.isTTY === true && terminal.err.isTTY === true;
-  if (trial === undefined || terminal.json || !isTerminal) return true;
+  if (trial === undefined || !isPerson(terminal)) return true;
   const events: RunEvent[] = [];
   terminal.err.write('planning');
   try {

@@ -83,14 +83,17 @@ export class QuietView implements View {
       case 'coverage':
       case 'imatrix':
       case 'output':
-      case 'release':
       case 'recommendation':
       case 'matrix-advice':
       case 'tuned':
         this.#results.push(event);
         break;
+      case 'published':
+        this.#showPublished(event);
+        break;
+      case 'release':
       case 'copied':
-        // A tuning ends with a summary, and the conversion of an adapter with the full view.
+        // A tuning ends with a summary, and the conversion of an adapter or an update of headers with the full view.
         this.#results.push(event);
         this.#full.show(event);
         break;
@@ -151,6 +154,15 @@ export class QuietView implements View {
     }
     this.#barText = renderRunProgress(event, this.#share, this.#screen.err.columns || 80);
     this.#draw();
+  }
+
+  /** Each batch of a release ends with its files and its upload. */
+  #showPublished(event: EventOf<'published'>): void {
+    this.#bar?.clear();
+    const results = this.#has('output') ? this.#results : [];
+    writeWrapped(this.#screen.out, renderSummary(results, { hasNextCommand: false }));
+    this.#results = [];
+    this.#full.show(event);
   }
 
   #showEnding(done: EventOf<'done'>): void {

@@ -46,7 +46,6 @@ import {
   renderProgress,
   renderPublish,
   renderPublished,
-  renderRelease,
   renderRepository,
   renderSeconds,
   renderTakenOver,
@@ -56,10 +55,12 @@ import { renderAdvice, renderRanking, renderScore, renderScores } from '../views
 import { renderStatistics } from '../views/statistics-view.ts';
 import { renderReady } from '../views/summary-view.ts';
 import { renderHeldOut, renderTuned } from '../views/tune-view.ts';
+import { renderUpdate } from '../views/update-view.ts';
 import { Findings } from '../views/verify-view.ts';
 import { JsonEvents } from './json-events.ts';
 import { withOwnName } from './local-name.ts';
 import { QuietView } from './quiet-view.ts';
+import { ReleaseView } from './release-view.ts';
 import type { Bar, Screen, View } from './screen.ts';
 
 // A log file needs a sign of life from time to time, not every step.
@@ -213,8 +214,8 @@ class TextView implements View {
   #hasMatrix = false;
   #hasTakenOver = false;
   #hasVerdict = false;
+  readonly #releases = new ReleaseView();
   readonly #findings = new Findings();
-  #release: EventOf<'release'> | undefined;
   #recommended: EventOf<'recommendation'> | undefined;
   #isCopy = false;
   #tuned: EventOf<'tuned'> | undefined;
@@ -228,6 +229,7 @@ class TextView implements View {
     if (this.#screen.hidden?.includes(told.type)) return;
     if (told.type === 'notice' && told.kind === 'detail' && !this.#screen.isVerbose) return;
     const event = withOwnName(told, this.#screen.machine);
+    this.#lines(this.#releases.note(event, this.#screen.out.columns));
     this.#hasTakenOver ||= event.type === 'taken-over';
     switch (event.type) {
       case 'plan':
@@ -244,9 +246,6 @@ class TextView implements View {
       case 'imatrix':
         this.#hasMatrix = true;
         this.#lines(renderImatrix(event));
-        break;
-      case 'release':
-        this.#release = event;
         break;
       case 'score':
       case 'ranking':
@@ -330,8 +329,8 @@ class TextView implements View {
   }
 
   #ending(event: EventOf<'done'>): string[] {
-    // The last line says who can see the repository.
-    if (this.#stage === 'publish') return [];
+    const ofRelease = this.#releases.renderEnding(event, this.#screen.out.columns);
+    if (ofRelease !== undefined) return ofRelease;
     if (this.#hasVerdict) return [renderSeconds(event)];
     if (this.#isCopy && event.outputs === 0) return ['nothing was written'];
     if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];
@@ -349,14 +348,12 @@ class TextView implements View {
       ...renderContribution(event.contribution),
       renderDone(event, this.#hasTakenOver),
     ];
-    const release = this.#release === undefined ? [] : renderRelease(this.#release);
     return [
       '',
       ...renderOutputs(this.#inOrder(), this.#screen.out.columns || undefined),
       ...(scores.length > 0 ? scores : renderTwins(this.#files)),
       ...renderTextOnly(this.#plan),
       ...this.#advice,
-      ...release,
       '',
       ...ending,
       ...(this.#screen.importsOutputs ? [] : renderImportLine(this.#inOrder(), this.#recommended)),
@@ -436,6 +433,8 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return renderStatistics(event, columns || WIDTH_DEFAULT);
     case 'published':
       return renderPublished(event);
+    case 'update':
+      return renderUpdate(event);
     default:
       return [];
   }

@@ -31,7 +31,8 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
   return [
     `model    ${plan.model}${fromText(plan)} · ${plan.architecture} · ${plan.tensors} tensors · ${countText(plan.elements)} weights`,
     `plan     ${bytesText(plan.sourceBytes)} to read · ${hereText(plan)}`,
-    ...tableText(rows, [1, 2]),
+    // A release lists its files when it has made them.
+    ...(plan.isRelease && plan.preview === undefined ? [] : tableText(rows, [1, 2])),
     ...renderOffload(plan),
     ...renderLarger(plan),
     ...renderExpectedFiles(plan.preview),
@@ -244,12 +245,12 @@ export function renderImport(path: string): string {
 }
 
 /** The folder of the release, and the command that checks it. */
-export function renderRelease({ path, files, peer }: EventOf<'release'>): string[] {
+export function renderRelease({ path, files, peer, repository }: EventOf<'release'>): string[] {
   return [
     '',
     `release  ${path} · ${files} files · signed by ${peer}`,
     `check    ${programName()} verify ${shellWord(path)}`,
-    `publish  ${programName()} publish ${shellWord(path)} --repo ORG/NAME`,
+    `publish  ${programName()} publish ${shellWord(path)}${repository ? '' : ' --repo ORG/NAME'}`,
   ];
 }
 

@@ -117,7 +117,7 @@ function renderNextCommands(
 ): string[] {
   if (release !== undefined)
     return [
-      `publish  ${programName()} publish ${shellWord(pathText(release.path))} --repo ORG/NAME`,
+      `publish  ${programName()} publish ${shellWord(pathText(release.path))}${release.repository ? '' : ' --repo ORG/NAME'}`,
     ];
   if (best === undefined) return renderImportLine(outputs, undefined);
   const path = pathText(best.path);

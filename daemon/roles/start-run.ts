@@ -12,7 +12,8 @@ import { withLayout } from './inputs/open-layout.ts';
 import { convertAdapter } from './lora/convert-adapter.ts';
 import { withoutUnverified } from './proof/quarantine.ts';
 import { type PublishPorts, publish } from './publish/publish.ts';
-import { type ReleasePorts, release } from './release/release.ts';
+import { release } from './release/release.ts';
+import type { ReleasePorts } from './release/release-ports.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { runCommand } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
@@ -20,6 +21,9 @@ import { runFaults } from './shared/faults.ts';
 import { Progress } from './shared/progress.ts';
 import { tuneRun } from './tune/tune-run.ts';
 import { discardUnfinished } from './unfinished-outputs.ts';
+import { withLikeRelease } from './update/like-release.ts';
+import { type Make, makeAndPublish } from './update/make-and-publish.ts';
+import { update } from './update/update.ts';
 import { type ReproducePorts, reproduce } from './verify/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './verify/verify-release.ts';
 
@@ -56,7 +60,12 @@ export async function startRun(
     const openSource: StartPorts['openSource'] = (source, options) =>
       own.openSource(source, { signal: drain, ...options, workingDirectory, notify: onNotice });
     const ports = { ...own, openFile, openSource };
-    const request = await withLayout(fetched, ports, onNotice, drain);
+    const request = await withLayout(
+      await withLikeRelease(fetched, ports, drain),
+      ports,
+      onNotice,
+      drain,
+    );
     const start = (used: StartPorts): Promise<void> =>
       resumeIfTouched(onNotice, () => carryOut(request, used, report, drain));
     if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {
@@ -90,7 +99,10 @@ async function resumeIfTouched(
 async function carryOut(
   ...[request, ports, report, drain]: Parameters<typeof startRun>
 ): Promise<void> {
-  if (request.kind === 'release') await release(request, ports, report, drain);
+  if (request.kind === 'release') {
+    const make: Make = (once, tell, inBatches) => release(once, ports, tell, drain, { inBatches });
+    await makeAndPublish(request, make, ports, report, drain);
+  } else if (request.kind === 'update') await update(request, ports, report, drain);
   else if (request.kind === 'reproduce') await reproduce(request, ports, report, drain);
   else if (request.kind === 'verify') await verifyRelease(request, ports, report, drain);
   else if (request.kind === 'publish') await publish(request, ports, report, drain);

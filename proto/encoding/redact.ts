@@ -43,7 +43,7 @@ export function withoutTextNames(text: string, requests: readonly RunRequest[]):
 
 function privatePaths(request: RunRequest): readonly string[] {
   // A stored record may have none.
-  if (request.kind === 'reproduce') return request.calibration ?? [];
+  if (request.kind === 'reproduce' || request.kind === 'update') return request.calibration ?? [];
   const files = [
     ...(('calibration' in request && request.calibration?.files) || []),
     ...('texts' in request ? request.texts : []),

@@ -30,6 +30,7 @@ import type {
   Recommendation,
   TuneResult,
 } from './score.ts';
+import type { UpdatePlan } from './update-plan.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -207,6 +208,7 @@ export type RunEvent =
     }
   | {
       readonly type: 'plan';
+      readonly isRelease?: true;
       readonly model: string;
       /** Where the model's name comes from; absent for a GGUF. */
       readonly modelFrom?: CalledModel['from'];
@@ -385,9 +387,12 @@ export type RunEvent =
       /** Set if an earlier run has measured it; an ISO date. */
       readonly measuredAt?: string;
     }
+  | ({ readonly type: 'update' } & UpdatePlan)
   /** The folder of a release is complete. */
   | {
       readonly type: 'release';
+      /** Set if the folder has been published before. */
+      readonly repository?: string | undefined;
       readonly path: string;
       readonly files: number;
       readonly peer: string;

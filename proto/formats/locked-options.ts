@@ -6,6 +6,7 @@
  */
 
 import * as z from 'zod';
+import { measuredKeys } from '../requests/measured-keys.ts';
 import { recipeFile } from './recipe-file.ts';
 
 const text = z.string().min(1).max(4096);
@@ -47,6 +48,12 @@ export const lockedOptions = z.strictObject({
   includeWeights: texts,
   excludeWeights: texts,
   overrideKv: texts,
+  chatTemplate: z.string().min(1).optional(),
+  by: text.optional(),
+  /** The tokenizer keys that calibration and scores have used, where the headers have others by now. */
+  measuredKeys: measuredKeys.optional(),
+  /** The release whose sizes and tensor types this one has taken. */
+  layoutsFrom: text.optional(),
   /** The types of the mmproj files that were made. */
   mmproj: z
     .array(z.enum(['F16', 'BF16', 'F32', 'Q8_0']))

@@ -92,6 +92,8 @@ const lockedOutput = digestedFile.extend({
   overflows: z.array(overflow).optional(),
   /** The `--vram`, `--fits` and `--fits-ctx` that a mix was made for. Of a split output the first part has them. */
   gpu: lockedGpu.optional(),
+  /** The number of other keys that have reproduced it; absent without any. */
+  rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of everything in front of the tensor data, padding included. */
   header: sha256,
   /** In the order of the file: name, type and SHA-256 of each tensor. */
@@ -103,6 +105,19 @@ const lockedSource = z.strictObject({
   repository: text.optional(),
   commit: text.optional(),
   files: z.array(sourceFile),
+});
+
+const layerCoverage = z.strictObject({
+  layer: count,
+  experts: count,
+  least: count,
+  median: z.number(),
+  belowFloor: count,
+});
+
+const cardMeasurements = z.strictObject({
+  coverage: z.strictObject({ floor: count, layers: z.array(layerCoverage) }).optional(),
+  perplexity: z.strictObject({ value: z.number(), error: z.number() }).optional(),
 });
 
 const pureLock = z.strictObject({
@@ -159,6 +174,13 @@ const pureLock = z.strictObject({
   /** The activations beyond F16 that a probe has found, for which tensors got larger types. */
   probed: probedPeaks.optional(),
   /** The number of other keys that had reproduced the release, as the card says; absent without any. */
+  /** What the card says of the calibration, so that an update can say it again. */
+  measured: cardMeasurements.optional(),
+  /** The outputs whose tensors other versions have made. The signed lockfile of each is among `files`. */
+  earlier: z
+    .array(z.strictObject({ quantd: z.string().max(64), outputs: z.array(inside) }))
+    .optional(),
+  /** The number of other keys that had reproduced any output, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */
   card: sha256.optional(),
@@ -171,6 +193,8 @@ const pureLock = z.strictObject({
 const lockedRun = z.strictObject({
   /** The program's commit; absent if it was built outside of git. */
   commit: z.string().regex(COMMIT).optional(),
+  /** The source on a hub that an update follows, with its file or branch. */
+  source: text.optional(),
   seconds: z.number(),
   isa: z.string(),
   threads: count,
@@ -217,6 +241,7 @@ export const attestationLine = z.strictObject({
 });
 
 export type AttestationLine = z.infer<typeof attestationLine>;
+export type CardMeasurements = z.infer<typeof cardMeasurements>;
 export type LockedText = z.infer<typeof lockedText>;
 export type LockedCalibration = z.infer<typeof lockedCalibration>;
 export type LockedGram = z.infer<typeof lockedGram>;
@@ -228,3 +253,8 @@ export type LockFile = z.infer<typeof lockFile> & {
   readonly retired?: readonly string[];
 };
 export type LockSignature = z.infer<typeof lockSignature>;
+
+/** Where a release keeps the lockfile of an earlier version. Its signature has the same name, followed by `.sig`. */
+export function earlierLockPath(version: string): string {
+  return `earlier/quantd-${version.replace(/[^\w.-]/g, '_')}.lock.json`;
+}

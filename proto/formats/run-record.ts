@@ -97,7 +97,16 @@ export function recordNumbers(names: readonly string[]): number[] {
 
 /** Runs that keep a machine busy for hours: they are queued, so that each has the whole machine. */
 const QUEUED_KINDS: ReadonlySet<RunRequest['kind']> = new Set([
-  ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'tune', 'reproduce'] as const),
+  ...([
+    'quantize',
+    'release',
+    'update',
+    'convert',
+    'imatrix',
+    'score',
+    'tune',
+    'reproduce',
+  ] as const),
 ]);
 
 export function isQueued(request: RunRequest): boolean {
@@ -137,6 +146,7 @@ export function isCheck(request: RunRequest): boolean {
 
 /** The source of a run, as the user named it. */
 export function placeOf(request: RunRequest): string {
-  if (request.kind === 'verify' || request.kind === 'reproduce') return request.release;
+  if (request.kind === 'verify' || request.kind === 'reproduce' || request.kind === 'update')
+    return request.release;
   return request.kind === 'publish' ? request.folder : request.source;
 }

@@ -7,9 +7,12 @@
 import * as z from 'zod';
 import { allowedDefects } from './allowed-defects.ts';
 import { mergeRequest, metadataEditRequest, splitRequest } from './gguf-requests.ts';
+import { CHAT_TEMPLATE_CHARACTERS_MAX } from './header-fields.ts';
 import { hubAccess } from './hub-access.ts';
+import { measuredKeys } from './measured-keys.ts';
 import { MMPROJ_TYPES } from './mmproj-types.ts';
 import { publishRequest } from './publish-request.ts';
+import { publishing } from './publishing.ts';
 import { reproduceRequest, verifyRequest } from './release-requests.ts';
 
 // Longer than any path or pattern a person types; the request as a whole stays far below 1 MiB.
@@ -167,6 +170,8 @@ export function isMemoryLimit(size: MixSize): size is Extract<MixSize, MemoryLim
 
 export const mmprojTypes = z.array(z.enum(MMPROJ_TYPES)).max(TYPES_MAX);
 
+const chatTemplate = z.string().min(1).max(CHAT_TEMPLATE_CHARACTERS_MAX);
+
 export const quantizeRequest = z.strictObject({
   ...common,
   kind: z.literal('quantize'),
@@ -212,6 +217,13 @@ export const quantizeRequest = z.strictObject({
   excludeWeights: z.array(text).max(OPTIONS_MAX).default([]),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   overrideKv: z.array(text).max(OPTIONS_MAX).default([]),
+  /** The text of a template that replaces the source's. */
+  chatTemplate: chatTemplate.optional(),
+  /** The publisher's name. */
+  by: z.string().min(1).max(256).optional(),
+  /** As in the lockfile; the daemon sets them for an update, and for `like` with a release. */
+  measuredKeys: measuredKeys.optional(),
+  layoutsFrom: text.optional(),
   /**
    * An mmproj file of each type, beside the outputs. The daemon makes `auto` the default: F16 if
    * the checkpoint has vision or audio encoders that quantd supports.
@@ -262,7 +274,50 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
   addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
   /** Whether the types that the folder has already leave the release; their files stay. */
   replaceTypes: z.literal(true).optional(),
+  /** Set if the release is uploaded as it is made. */
+  publish: publishing.optional(),
 });
+
+/** Brings a release up to date with its source, and with these changes. All other options stay as they are. */
+const updateRequest = releaseRequest
+  .pick({
+    base: true,
+    hub: true,
+    keepSource: true,
+    allow: true,
+    by: true,
+    metadata: true,
+    overrideKv: true,
+    card: true,
+    addRebuilt: true,
+    publish: true,
+    overwrite: true,
+    dryRun: true,
+  })
+  .extend({
+    kind: z.literal('update'),
+    /** Absolute path of its folder, or its repository after `hf:`. */
+    release: text,
+    /** Absolute path of the directory that gets the folder of a repository. */
+    out: text,
+    /** By default the one that the release was made from. */
+    source: text.optional(),
+    add: z.array(mixSize).max(TYPES_MAX).default([]),
+    /** Whether an added type is the plain one, even in a release of refined mixes. */
+    isPlain: z.literal(true).optional(),
+    /** Names of types, or `mmproj` or `mtp`. */
+    remove: z.array(text).max(TYPES_MAX).default([]),
+    /** Null for the source's own. */
+    chatTemplate: chatTemplate.nullish(),
+    /** Absolute paths of the private texts, in the order of the lockfile; by default where this machine has read them. */
+    calibration: z.array(text).max(FILES_MAX).default([]),
+    /** Another key whose release may be built on. */
+    signer: text.optional(),
+    /** Without it, nothing is published. */
+    confirmed: z.boolean().default(false),
+    /** Whether a dry run only compares the release with its source. */
+    isCheck: z.literal(true).optional(),
+  });
 
 const convertRequest = z.strictObject({
   ...common,
@@ -358,6 +413,7 @@ export const runRequest = z.discriminatedUnion('kind', [
   tuneRequest,
   quantizeRequest,
   releaseRequest,
+  updateRequest,
   convertRequest,
   makeImatrixRequest,
   verifyRequest,
@@ -389,6 +445,7 @@ export type CalledModel = z.infer<typeof calledModel>;
 export type GivenMetadata = NonNullable<QuantizeRequest['metadata']>;
 export type QuantizeRequest = z.infer<typeof quantizeRequest>;
 export type ReleaseRequest = z.infer<typeof releaseRequest>;
+export type UpdateRequest = z.infer<typeof updateRequest>;
 export type ConvertRequest = z.infer<typeof convertRequest>;
 export type ScoreRequest = z.infer<typeof scoreRequest>;
 export type TuneRequest = z.infer<typeof tuneRequest>;

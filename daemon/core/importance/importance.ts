@@ -69,6 +69,18 @@ export function usesImportance(type: BlockTypeName): boolean {
   return blockTypes[type].quantized && !ignoring.has(type);
 }
 
+/** Stands for an imatrix where only its presence matters. */
+export const NO_IMPORTANCE: Importance = {
+  file: '',
+  given: '',
+  entries: 0,
+  dataset: undefined,
+  chunks: 0,
+  notices: [],
+  tensors: new Map(),
+  misfits: new Map(),
+};
+
 /** How many weights a tensor of this shape needs: one per column, for every slice. */
 export function weightsWanted(shape: readonly number[]): number {
   const [columns = 1, , ...slices] = shape;

@@ -66,6 +66,8 @@ export interface Target {
   readonly refine: boolean;
   /** The total size of its files. */
   readonly bytes: number;
+  /** The card that it is made for. */
+  readonly gpu: GpuMemory | undefined;
   /** It must also fit this card and RAM, which depends on its types as well as its size. */
   readonly gpuLimit: GpuMemory | undefined;
   /** How much of the nearest ordinary type lies on the card; undefined without one. */
@@ -227,7 +229,10 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const searched = tensorsOf({ below: kept ?? below, isSmall, isLazy }, active, mixing);
   const tensors = kept ? keepTypes(searched, kept) : searched;
   const rival = kept ?? ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
-  const { gpu } = mixing;
+  const gpu =
+    'vramBytes' in size
+      ? { vramBytes: size.vramBytes, ramBytes: size.ramBytes, context: size.context }
+      : mixing.gpu;
   const placement = gpu && placeFile(mixing.model, [...rival.types], gpu);
   const shares = placement?.shares;
   // If the card holds a type alone, it must hold that type's mix too.
@@ -239,6 +244,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     plain: 'type' in size ? ftype : below.ftype,
     refine,
     bytes,
+    gpu,
     gpuLimit: 'vramBytes' in size ? size : cardLimit,
     shares,
     notices,

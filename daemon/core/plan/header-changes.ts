@@ -5,14 +5,19 @@ import type { GgufFile } from '../gguf/reader.ts';
 import { parseKeyOverride } from './key-overrides.ts';
 
 type Header = Pick<GgufFile, 'metadata' | 'encoded'>;
-export type GivenSettings = Partial<Pick<QuantizeRequest, 'name' | 'metadata' | 'overrideKv'>>;
+export type GivenSettings = Partial<
+  Pick<QuantizeRequest, 'name' | 'metadata' | 'overrideKv' | 'by' | 'chatTemplate'>
+>;
 
 /** A search, a calibration or the version of quantd decides these, so no user has set them. */
 const DERIVED = /^(general\.file_type$|split\.|quantize\.imatrix\.|quantd\.)/;
 
 /** The keys whose values a request states. */
-export function listSettings({ name, metadata = {}, overrideKv = [] }: GivenSettings): string[] {
+export function listSettings(given: GivenSettings): string[] {
+  const { name, metadata = {}, overrideKv = [], by, chatTemplate } = given;
   return [
+    ...(by === undefined ? [] : ['general.quantized_by']),
+    ...(chatTemplate === undefined ? [] : ['tokenizer.chat_template']),
     ...(name === undefined ? [] : ['general.name']),
     ...Object.keys(metadata),
     ...overrideKv.map((text) => parseKeyOverride(text).key),

@@ -4,6 +4,7 @@
  *   request + the folder's lock + the files that are still there ──▶ withKept ──▶ a request for all
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { recipeFile } from '../../../proto/formats/recipe-file.ts';
@@ -71,7 +72,7 @@ export function withKept(
   );
   throw new FaultError(makeFaults.otherOptions, {
     why: `${option} differs from what was used for ${kept.join(', ')}`,
-    hint: `${makeFaults.otherOptions.hint}: ${command}`,
+    hint: `quantd update ${shellWord(outDir)} --add TYPE remembers the options; or ${makeFaults.otherOptions.hint}: ${command}`,
   });
 }
 
@@ -108,7 +109,7 @@ const sameOptions = [
   ['splitMaxBytes', '--split-max-size'],
 ] as const;
 
-function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined {
+export function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined {
   const { options, imatrix, calibration } = lock;
   const hasMatrix = asked.imatrix !== undefined || asked.calibration !== undefined;
   if (hasMatrix !== (imatrix !== undefined)) {
@@ -117,6 +118,9 @@ function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined
   // New values only rewrite headers, but forgotten ones would be lost silently.
   if (options.metadata !== undefined && asked.metadata === undefined) return '--metadata';
   if (options.overrideKv.length > 0 && asked.overrideKv.length === 0) return '--override-kv';
+  if (options.chatTemplate !== undefined && asked.chatTemplate === undefined)
+    return '--chat-template';
+  if (options.by !== undefined && asked.by === undefined) return '--by';
   return sameOptions.find(
     ([field]) => canonicalJson(asked[field] ?? '') !== canonicalJson(options[field] ?? ''),
   )?.[1];

@@ -46,7 +46,8 @@ export function keepAttestations(
   return { text: [...kept].map((line) => `${line}\n`).join(''), missing };
 }
 
-function unitsOf(line: string): string[] {
+/** None if the line is torn. */
+export function unitsOf(line: string): string[] {
   let value: unknown;
   try {
     value = JSON.parse(line);

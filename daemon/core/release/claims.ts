@@ -94,15 +94,20 @@ export function openClaim(line: string, verify: Verify, place: string): ReadClai
 }
 
 /**
- * Checks that a claim is about exactly these outputs. @returns the peer id that signed it
+ * A claim counts for each output that it names with its digest, so it survives changes to the others.
  * @param place the file and line, for faults
- * @throws FaultError badClaim, otherClaim
+ * @throws FaultError badClaim, or otherClaim if it confirms none
  */
-export function readClaim(line: string, outputs: Outputs, verify: Verify, place: string): string {
+export function readClaim(
+  line: string,
+  outputs: Outputs,
+  verify: Verify,
+  place: string,
+): { readonly signer: string; readonly files: readonly string[] } {
   const { signer, subject } = openClaim(line, verify, place);
   const declared = subject.map(({ name, digest }) => `${digest.sha256} ${name}`);
-  const made = outputs.map(({ file, sha256 }) => `${sha256} ${file}`);
-  if (declared.sort().join('\n') === made.sort().join('\n')) return signer;
-  const differs = declared.find((entry) => !made.includes(entry)) ?? 'it does not name all files';
+  const confirmed = outputs.filter(({ file, sha256 }) => declared.includes(`${sha256} ${file}`));
+  if (confirmed.length > 0) return { signer, files: confirmed.map(({ file }) => file) };
+  const [differs = 'it names no file'] = declared;
   throw new FaultError(claimFaults.otherClaim, { file: place, why: differs });
 }

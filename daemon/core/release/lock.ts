@@ -4,8 +4,10 @@
  *   model + request + calibration + digests ──▶ pureLockOf ──▶ PureLock   (proto/formats/lockfile.ts)
  */
 
+import type { EventOf } from '../../../proto/events/events.ts';
 import { lockedOptions, type ReleaseOptions } from '../../../proto/formats/locked-options.ts';
 import {
+  type CardMeasurements,
   LOCK_SCHEMA,
   type LockedCalibration,
   type LockedOutput,
@@ -44,10 +46,11 @@ interface LockFacts {
   readonly options: ReleaseOptions;
   readonly source: PureLock['source'];
   readonly base?: PureLock['base'];
-  readonly calibration: LockedCalibration | undefined;
-  readonly imatrix: PureLock['imatrix'];
+  readonly calibration?: LockedCalibration | undefined;
+  readonly imatrix?: PureLock['imatrix'];
   readonly moments?: PureLock['moments'];
   readonly probed?: PureLock['probed'];
+  readonly measured?: PureLock['measured'];
   readonly outputs: readonly LockedOutput[];
   /** Keys that have rebuilt it. */
   readonly rebuilt: number;
@@ -84,6 +87,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
     imatrix,
     moments: facts.moments,
     probed: facts.probed,
+    measured: facts.measured,
     ...(facts.rebuilt === 0 ? {} : { rebuilt: facts.rebuilt }),
     outputs: [...facts.outputs],
   };
@@ -182,4 +186,25 @@ export function encodeLock(file: LockFile): string {
 /** A release numbers its machines, since a host name can reveal its owner. */
 export function machineLabel(index: number): string {
   return `machine ${index + 1}`;
+}
+
+/** Whether the scores of a release are on the text of `--best`. That stays so when its last mix is removed. */
+export function isScoredAsBest({
+  options,
+  calibration,
+}: Pick<PureLock, 'options' | 'calibration'>): boolean {
+  return hasImprovedOutputs(options) || calibration?.options.quick === true;
+}
+
+/** What the card says of a calibration. */
+export function measuredOf(
+  coverage: EventOf<'coverage'> | undefined,
+  perplexity: EventOf<'perplexity'> | undefined,
+): CardMeasurements | undefined {
+  if (coverage === undefined && perplexity === undefined) return undefined;
+  const layers = coverage?.layers.map(({ below, ...layer }) => layer) ?? [];
+  return {
+    coverage: coverage && { floor: coverage.floor, layers },
+    perplexity: perplexity && { value: perplexity.value, error: perplexity.error },
+  };
 }

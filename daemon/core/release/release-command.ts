@@ -9,7 +9,7 @@ import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { isFlatPart } from './card/card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
-import { headArgs, RECIPE_FILE, sourceArg } from './shell.ts';
+import { headArgs, RECIPE_FILE, sourceArg, TEMPLATE_FILE } from './shell.ts';
 
 export interface Places {
   /** The path of a file of the release. */
@@ -61,6 +61,8 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
     ...each('--override-kv', requested.overrideKv),
     ...one('--mmproj', encoders && (encoders.join(',') || 'none')),
     ...each('--allow', requested.allow ?? []),
+    ...one('--chat-template', requested.chatTemplate && at(TEMPLATE_FILE)),
+    ...one('--by', requested.by),
     ...one('--compat', requested.compat),
     ...one('--score-chunks', requested.scoreChunks),
     ...flag('--no-score', requested.scoreChunks === undefined),

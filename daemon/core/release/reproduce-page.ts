@@ -40,17 +40,24 @@ function commandSection(
   names: Pick<Places, 'title' | 'isNamed'>,
 ): string {
   const folder = `rebuilt/${lock.model.name}-GGUF`;
+  // No option of `quantd release` says what an update or `--like` has recorded.
+  const { measuredKeys, layoutsFrom } = lock.options;
+  const hasSteps = (measuredKeys ?? layoutsFrom ?? lock.earlier) === undefined;
+  const steps = [
+    releaseCommand(lock, { at: (file) => file, out: 'rebuilt', ...names }),
+    `cd ${folder} && sha256sum -c ../../${SUMS_FILE}`,
+  ];
+  const which = ' The first command does everything; the others are the individual steps.';
   return [
     '## Commands',
     '',
-    `With quantd ${buildText(producer)}, in this folder. The first command does everything; the others are the individual steps.`,
+    `With quantd ${buildText(producer)}, in this folder.${hasSteps ? which : ''}`,
     '',
     codeBlock('sh', [
       `# That quantd: ${howToGet(producer)}`,
       ...variablesOf(lock).map((line) => `# ${line}`),
       reproduceLine(lock),
-      releaseCommand(lock, { at: (file) => file, out: 'rebuilt', ...names }),
-      `cd ${folder} && sha256sum -c ../../${SUMS_FILE}`,
+      ...(hasSteps ? steps : []),
     ]),
   ].join('\n');
 }

@@ -46,3 +46,5 @@ export function reproduceLine(lock: Inputs): string {
 
 /** Where a release keeps the recipe that it was made by, if there was one. */
 export const RECIPE_FILE = 'recipe.toml';
+/** Where it keeps the file of `--chat-template`. */
+export const TEMPLATE_FILE = 'chat_template.jinja';

@@ -50,7 +50,7 @@ export interface Quantization extends CompleteRequest {
 export interface Outputs {
   /** Once its mixes are found, it has them in its recipe, and no sizes. */
   readonly request: OutputsRequest;
-  /** Whether any is searched for, scaled or refined. */
+  /** Whether any is searched for, scaled or refined, or shares its calibration with such an output. */
   readonly isImproved?: boolean;
   /** The outputs that the request's recipe lists. */
   readonly stated: readonly RecipeOutput[];
@@ -72,7 +72,8 @@ export function quantizedOutputs(
   const outputs: Outputs = {
     request,
     stated: quantization.stated,
-    isImproved: request.sizes !== undefined || recipe.outputs.some(isImproved),
+    isImproved:
+      request.sizes !== undefined || request.calibration?.quick || recipe.outputs.some(isImproved),
     plan: (importance, probed) => [
       ...planOutputs(model, name, recipe.outputs, { ...options, importance, probed }),
       ...companions,

@@ -44,6 +44,7 @@ import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
 import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
+import { withChatTemplate } from '../../core/models/metadata/given-template.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
@@ -204,7 +205,9 @@ async function describeDirectory(
     metadata: request.metadata,
     preTokenizer: statedPreTokenizer(request),
   });
-  const corrected = correctModel(described, checkpoint, { name: id, card: card.head }, ports);
+  // The end tokens follow from the template.
+  const templated = withChatTemplate(described, givenTemplate(request));
+  const corrected = correctModel(templated, checkpoint, { name: id, card: card.head }, ports);
   const { model } = corrected;
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
@@ -280,7 +283,8 @@ async function describeFile(
       hint: 'pass the folder from which it was made, which has adapter_config.json',
     });
   }
-  const stated = withPreTokenizer(describeGguf(parts), statedPreTokenizer(request));
+  const templated = withChatTemplate(describeGguf(parts), givenTemplate(request));
+  const stated = withPreTokenizer(templated, statedPreTokenizer(request));
   const whole = markUnappliedKey(markBidirectionalGguf(stated));
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
   checkExpertsStacked(whole);
@@ -322,6 +326,10 @@ export async function checkpointOfGguf(
   const bytes = new Uint8Array(range.bytes);
   await source.read(range.file, range.offset, bytes, signal);
   return () => ggufCheckpoint(model, files, new Float32Array(bytes.buffer));
+}
+
+function givenTemplate(request: ModelRequest): string | undefined {
+  return request.kind === 'quantize' ? request.chatTemplate : undefined;
 }
 
 /** The pre-tokenizer that the user names if this version does not recognize it. */

@@ -5,7 +5,11 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { QuantizeRequest, RunRequest } from '../../../proto/requests/requests.ts';
+import type {
+  QuantizeRequest,
+  ReleaseRequest,
+  RunRequest,
+} from '../../../proto/requests/requests.ts';
 import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
@@ -13,7 +17,7 @@ import { recipeFaults } from '../../core/recipe/faults.ts';
 import { type Layout, outputLike } from '../../core/recipe/like.ts';
 import type { Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
-import { type DescribePorts, describeSource } from './describe-source.ts';
+import { type DescribedSource, type DescribePorts, describeSource } from './describe-source.ts';
 import { listGgufFolder, openGguf } from './open-gguf.ts';
 
 interface LayoutPorts extends DescribePorts {
@@ -31,21 +35,31 @@ export async function withLayout(
   signal: AbortSignal,
 ): Promise<RunRequest> {
   if (request.kind !== 'quantize' && request.kind !== 'release') return request;
-  const { like, hub, base, best } = request;
+  const { like, hub, best } = request;
   if (like === undefined) return request;
   if (request.recipe !== undefined) throw new FaultError(recipeFaults.layoutAndRecipe);
   const layout = await withHeaders(
     await ports.openSource(like.path, { hub, signal, dryRun: true }),
     (source) => readLayout(source, like.given, signal),
   );
-  const planned: QuantizeRequest = { ...request, kind: 'quantize', dryRun: true };
-  const described = await withHeaders(
-    await ports.openSource(request.source, { hub, base, signal, dryRun: true }),
-    (source) => describeSource(source, planned, { ...ports, skipsWeights: true }, signal),
-  );
+  const described = await describeHeaders(request, ports, signal);
   const { output, notices } = outputLike(described, layout, best === true);
   for (const text of notices) onNotice(text);
   return { ...request, recipe: { plain: plainRecipe({ outputs: [output] }) } };
+}
+
+/** Describes the source of a request, and reads no weights. */
+export async function describeHeaders(
+  request: QuantizeRequest | ReleaseRequest,
+  ports: LayoutPorts,
+  signal: AbortSignal,
+): Promise<DescribedSource> {
+  const { source: place, hub, base } = request;
+  const planned: QuantizeRequest = { ...request, kind: 'quantize', dryRun: true };
+  return await withHeaders(
+    await ports.openSource(place, { hub, base, signal, dryRun: true }),
+    (source) => describeSource(source, planned, { ...ports, skipsWeights: true }, signal),
+  );
 }
 
 async function withHeaders<Result>(

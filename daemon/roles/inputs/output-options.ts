@@ -33,10 +33,15 @@ export function optionsOf(request: QuantizeRequest): ReleaseOptions {
     keepSplit: request.keepSplit,
     allowsOverflow: request.allow?.includes(defects.overflow.code) === true,
     ...(limit === undefined ? {} : { parts: { limit, above: request.splitAboveBytes ?? 0 } }),
-    overrides: request.overrideKv.map(parseKeyOverride),
+    overrides: [...publisherKeys(request), ...request.overrideKv.map(parseKeyOverride)],
     compat: parseCompat(request.compat),
     dryRun: request.dryRun && request.isStrict !== true,
   };
+}
+
+function publisherKeys({ by }: QuantizeRequest): OutputOptions['overrides'] {
+  if (by === undefined) return [];
+  return [{ key: 'general.quantized_by', value: { type: 'string', value: by } }];
 }
 
 function partLimit({ splitMaxTensors, splitMaxBytes }: QuantizeRequest): PartLimit | undefined {

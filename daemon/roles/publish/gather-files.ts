@@ -56,6 +56,8 @@ export interface GatherContext {
   readonly openFolder: (directory: string) => FolderFiles;
   /** The paths of the pictures that a card shows from its own repository. */
   readonly findPictures: (card: string, repository: string) => Promise<readonly string[]>;
+  /** Whether unfinished files belong to a later batch. */
+  readonly mayHaveParts: boolean;
   /** The caller closes these files. */
   readonly opened: ReleaseFile[];
   readonly progress: Progress;
@@ -78,7 +80,7 @@ export async function gatherFiles(
   const here = new Set(entries.map(({ file }) => file));
   const added = request.add ?? [];
   const unfinished = [...here].find((file) => file.endsWith('.gguf.part'));
-  if (unfinished !== undefined)
+  if (unfinished !== undefined && !context.mayHaveParts)
     throw new FaultError(publishFaults.unfinished, { file: unfinished });
   const lockBytes = await readLockBytes(folder, here, added, context.report);
   const lock = lockBytes && readLock(lockBytes);

@@ -193,6 +193,7 @@ class Publication {
       ...this.#ports,
       repository: this.#target.repository,
       network: this.#ports.network(),
+      mayHaveParts: this.#request.dropped !== undefined,
       opened: this.#opened,
       progress: this.#progress,
       report: this.#report,

@@ -14,6 +14,7 @@ import {
   ATTESTATIONS_FILE,
   encodeAttestation,
   keepAttestations,
+  unitsOf,
 } from '../../core/release/attestations.ts';
 import type { FolderFiles, Identity } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -43,12 +44,19 @@ export class AttestationLog {
     void this.#writing.run(() => this.#write());
   }
 
-  /** The file's final text, and how many units of the plan have no signature. */
-  async text({ tasks }: Plan): Promise<ReturnType<typeof keepAttestations>> {
+  /**
+   * The file's final text, and how many units of the plan have no signature.
+   * @param keepsOthers whether to keep the lines of other units, which carried outputs may have
+   */
+  async text(
+    plan: Plan | undefined,
+    keepsOthers = false,
+  ): Promise<ReturnType<typeof keepAttestations>> {
     await this.#writing.run(() => this.#write());
     const logged = new TextDecoder().decode(await this.#folder.read(ATTESTATIONS_FILE));
-    const units = tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
-    return keepAttestations(logged, units);
+    const units = plan?.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit)) ?? [];
+    const others = keepsOthers ? logged.split('\n').flatMap(unitsOf) : [];
+    return keepAttestations(logged, [...others, ...units]);
   }
 
   async #write(): Promise<void> {

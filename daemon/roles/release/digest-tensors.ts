@@ -60,7 +60,7 @@ async function digestOutput(output: OutputPlan, request: DigestRequest): Promise
   const { sha256, digests } =
     left === undefined
       ? await digestHere(output, pieces, request)
-      : await digestThere(left, pieces, request);
+      : await digestStream(left.reader, pieces, request);
   if (sha256 !== (request.sealed.get(file) ?? sha256)) {
     const { machine: why } = left?.output ?? {};
     if (why !== undefined) throw new FaultError(assemblyFaults.leftOther, { file, why });
@@ -93,10 +93,11 @@ async function digestHere(
   }
 }
 
-async function digestThere(
-  { reader }: RemoteFile,
+/** For a file that is read over a network, or joined from two. */
+export async function digestStream(
+  reader: Pick<RemoteFile['reader'], 'read'>,
   pieces: readonly Piece[],
-  { startDigest, progress, signal }: DigestRequest,
+  { startDigest, progress, signal }: Pick<DigestRequest, 'startDigest' | 'progress' | 'signal'>,
 ): Promise<Digested> {
   const whole = startDigest();
   const digests: string[] = [];

@@ -163,7 +163,7 @@ export async function makeHead(
       await selectCommand(session, request, described, destination),
     );
     const result = await makeOutputs(run);
-    const files = await inputs.sourceFiles(run.source, result.blocks.plan, undefined);
+    const files = await inputs.sourceFiles(run.source, result.blocks.plan.fileDigests, undefined);
     const lines = await lockOf(run, result, files);
     await finishRun(run, result);
     return lines;

@@ -1,14 +1,30 @@
 /** Reads the release that a folder already contains, and adjusts the request to it. */
 
-import type { Report } from '../../../proto/events/events.ts';
-import { LOCK_BYTES_MAX, LOCK_FILE, type LockFile } from '../../../proto/formats/lockfile.ts';
-import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import {
+  LOCK_BYTES_MAX,
+  LOCK_FILE,
+  type LockFile,
+  type PureLock,
+} from '../../../proto/formats/lockfile.ts';
+import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
 import type { Clock } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
+import type { RunContext } from '../runs/run-ports.ts';
+import { outputFaults } from '../shared/faults.ts';
+import type { EarlierRelease } from './carry/earlier-release.ts';
+import {
+  type HubPorts,
+  openHubRelease,
+  openRecordedTarget,
+  readRepositoryRecord,
+} from './hub-release.ts';
 import { asFinding, readWhole } from './release-documents.ts';
+import { explainOtherGpu } from './release-gpu.ts';
 import { readRemoteOutputs } from './remote-outputs.ts';
 
 export interface ExistingPorts {
@@ -32,13 +48,17 @@ interface Into {
 export async function joinExisting(
   asked: QuantizeRequest,
   { outDir, replaceTypes, calibration }: Into,
-  { openRelease, clock }: ExistingPorts,
-  report: Report,
+  ports: ExistingPorts & HubPorts,
+  { report, drain }: RunContext,
 ): Promise<{
   readonly request: QuantizeRequest;
   readonly lockFile?: LockFile;
-  readonly files?: ReadonlySet<string>;
+  /** The files in the folder or on other machines, finished or not. */
+  readonly here?: ReadonlySet<string>;
+  /** Set if outputs may be only on the hub. */
+  readonly earlier?: EarlierRelease;
 }> {
+  const { openRelease, clock } = ports;
   const folder = await asFinding([], () => openRelease(outDir));
   if (folder === undefined) return { request: withLayout(asked, []) };
   const here = await folder.list();
@@ -51,13 +71,25 @@ export async function joinExisting(
   const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
   const { lock } = found;
   const wanted = lock.calibration === undefined ? asked : { ...asked, calibration };
-  const staying = replaceTypes ? new Set<string>() : files;
-  const { request, kept } = withKept(withLayout(wanted, all), { lock, outDir, files: staying });
+  // A publisher deletes uploaded files to free the disk, not to remove their types.
+  const record = await readRepositoryRecord(outDir, ports);
+  const uploaded = record ? lock.outputs.filter(({ file }) => !files.has(file)) : [];
+  const staying = new Set(replaceTypes ? [] : [...files, ...uploaded.map(({ file }) => file)]);
+  const laidOut = withLayout(wanted, [...all, ...uploaded]);
+  const { request, kept } = withKept(laidOut, { lock, outDir, files: staying });
   if (kept.length > 0) {
-    const text = `the release keeps ${kept.join(', ')}; to remove a type, delete its file first`;
+    const text = `the release keeps ${kept.join(', ')}; quantd update --remove removes a type`;
     report({ type: 'notice', text });
   }
-  return { request, lockFile: found, files };
+  const joined = { request, lockFile: found, here: files };
+  if (record === undefined || uploaded.length === 0 || asked.overwrite || replaceTypes)
+    return joined;
+  const hub = await openHubRelease(
+    openRecordedTarget(record, asked.hub, ports),
+    ports.sha256,
+    drain,
+  );
+  return { ...joined, earlier: { lockFile: found, outDir, local: folder, hub } };
 }
 
 /** Parts in a flat layout stay flat, or they would be built and published twice. */
@@ -66,4 +98,20 @@ function withLayout(
   files: readonly { readonly file: string }[],
 ): QuantizeRequest {
   return partFolders && !files.some(isFlatPart) ? { ...request, partFolders } : request;
+}
+
+/** If a file of the folder's release is in the way, the error names the command that would keep its tensors. */
+export function explainConflict(
+  error: unknown,
+  request: ReleaseRequest,
+  existing: PureLock | undefined,
+  outDir: string,
+): unknown {
+  const explained = explainOtherGpu(error, request, existing);
+  const { otherPlan } = outputFaults;
+  if (explained !== error || !(error instanceof FaultError) || existing === undefined)
+    return explained;
+  if (error.kind.code !== otherPlan.code || error.detail.hint !== undefined) return error;
+  const hint = `quantd update ${shellWord(outDir)} keeps the tensors while the weights are the same; to make all files again, add --overwrite`;
+  return new FaultError(otherPlan, { ...error.detail, hint }, { cause: error });
 }

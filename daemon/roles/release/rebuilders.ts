@@ -2,7 +2,7 @@
  * Counts the keys that signed a release after reproducing it.
  *
  *   files from others ──▶ readGiven, before the run ──▶ their lines
- *   rebuilt.ndjson of the folder + these lines ──▶ gatherClaims ──▶ lines, each key once
+ *   rebuilt.ndjson of the folder + these lines ──▶ gatherClaims ──▶ the lines that confirm a file
  *   ReleaseFolder ──▶ countRebuilders ──▶ keys, findings
  */
 
@@ -28,6 +28,8 @@ interface Gathered {
   /** The new text of rebuilt.ndjson. */
   readonly text: string;
   readonly keys: number;
+  /** With the number of keys that have confirmed each. */
+  readonly outputs: readonly LockedOutput[];
   /** Whether a line of this machine's own was left out. */
   readonly hasOwn: boolean;
   /** Lines in the folder that are about other outputs. */
@@ -69,24 +71,34 @@ export async function gatherClaims(
   folder: Pick<FolderFiles, 'read'>,
   { verify, own }: { verify: Verify; own: string },
 ): Promise<Gathered> {
-  const lineOf = new Map<string, string>();
+  const claims = new Map<string, ReturnType<typeof readClaim>>();
   const wrong: Finding[] = [];
   for (const [, line] of linesOf(await folder.read(REBUILT_FILE))) {
-    const key = await asFinding(wrong, () => readClaim(line, outputs, verify, REBUILT_FILE));
-    if (key !== undefined) lineOf.set(key, line);
+    const claim = await asFinding(wrong, () => readClaim(line, outputs, verify, REBUILT_FILE));
+    if (claim !== undefined) claims.set(line, claim);
   }
   let refused: FaultError | undefined;
   for (const { line, place } of given) {
     try {
-      lineOf.set(readClaim(line, outputs, verify, place), line);
+      claims.set(line, readClaim(line, outputs, verify, place));
     } catch (error) {
       if (!(error instanceof FaultError)) throw error;
       refused ??= error;
     }
   }
-  const hasOwn = lineOf.delete(own);
-  const text = [...lineOf.values()].map((line) => `${line}\n`).join('');
-  return { text, keys: lineOf.size, hasOwn, outdated: wrong.length, refused };
+  const others = [...claims].filter(([, { signer }]) => signer !== own);
+  const countKeys = (file?: string): number => {
+    const confirming = others.filter(([, { files }]) => file === undefined || files.includes(file));
+    return new Set(confirming.map(([, { signer }]) => signer)).size;
+  };
+  return {
+    text: others.map(([line]) => `${line}\n`).join(''),
+    keys: countKeys(),
+    outputs: outputs.map((output) => ({ ...output, rebuilt: countKeys(output.file) || undefined })),
+    hasOwn: others.length < claims.size,
+    outdated: wrong.length,
+    refused,
+  };
 }
 
 /** Counts keys other than the signer's. */
@@ -100,8 +112,8 @@ export async function countRebuilders(
   const bytes = await readWhole(folder, REBUILT_FILE, REBUILT_BYTES_MAX, findings);
   for (const [number, line] of linesOf(bytes)) {
     const place = `${REBUILT_FILE}, line ${number}`;
-    const key = await asFinding(findings, () => readClaim(line, lock.outputs, verify, place));
-    if (key !== undefined) keys.add(key);
+    const claim = await asFinding(findings, () => readClaim(line, lock.outputs, verify, place));
+    if (claim !== undefined) keys.add(claim.signer);
   }
   if (signer !== undefined) keys.delete(signer);
   return { keys: keys.size, findings };

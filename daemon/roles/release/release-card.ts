@@ -100,7 +100,7 @@ export function refuseFaulty(file: string, findings: readonly CardFinding[]): vo
 export async function readSourceCard(
   source: Source,
   { card, model, name, checkpoint }: DescribedSource,
-  { metadata = {} }: ReleaseRequest,
+  { metadata = {}, by }: ReleaseRequest,
   { base }: Pick<PureLock, 'base'>,
   signal: AbortSignal,
 ): Promise<SourceCard> {
@@ -112,7 +112,7 @@ export async function readSourceCard(
     : metadata;
   // An adapter may name a 4-bit copy or a path in place of the model that it was merged into.
   const merged = base?.repository && { base_model: base.repository };
-  const head = { ...statedHead(card, keys), ...merged };
+  const head = { ...statedHead(card, keys), ...merged, ...(by && { quantized_by: by }) };
   const own = source.merged?.adapter ?? source;
   const repository = repositoryOf(own);
   const hasAdapter = !isGguf && repository === undefined;

@@ -5,8 +5,8 @@ import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts'
 import { gpuArguments } from '../../../proto/requests/memory-arguments.ts';
 import type { GpuMemory, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
+import type { Target } from '../../core/mix/targets.ts';
 import { type CardRow, rowsOf } from '../../core/release/card/card-rows.ts';
-import type { Run } from '../runs/open-run.ts';
 import { outputFaults } from '../shared/faults.ts';
 
 interface EarlierRelease {
@@ -17,15 +17,14 @@ interface EarlierRelease {
 /** A mix gets the request's card if this run has chosen its types, and otherwise keeps its own. */
 export function recordGpus(
   lock: Pick<PureLock, 'model' | 'outputs' | 'options'>,
-  { expected }: Run['spec'],
+  searched: readonly Target[],
   request: ReleaseRequest,
   earlier: EarlierRelease | undefined,
 ): Pick<PureLock, 'outputs' | 'options'> {
-  const searched = expected.search?.targets.map(({ name }) => name) ?? [];
   const earlierRows = rowsOf({ ...lock, outputs: [...(earlier?.outputs ?? [])] });
   const findGpu = (row: CardRow): GpuMemory | undefined => {
-    const isSearched = searched.includes(row.name);
-    if (isSearched && (request.gpu || request.overwrite)) return request.gpu;
+    const target = searched.find(({ name }) => name === row.name);
+    if (target && (request.gpu || request.overwrite)) return target.gpu;
     return earlierRows.find(
       (other) => other.name === row.name && listTypes(other) === listTypes(row),
     )?.gpu;
@@ -51,7 +50,7 @@ export function explainOtherGpu(
   const row = rowsOf(existing).find(({ files }) =>
     files.some((file) => error.detail.file?.endsWith(file)),
   );
-  if (row === undefined || !/_MIXR?$/.test(row.name)) return error;
+  if (row === undefined || !/[_-]MIXR?$/.test(row.name)) return error;
   const { gpu } = row;
   if (gpu === undefined || canonicalJson(gpu) === canonicalJson(request.gpu ?? {})) return error;
   const options = gpuArguments(gpu).join(' ');

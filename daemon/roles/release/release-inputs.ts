@@ -17,15 +17,17 @@ import { withoutNames } from '../../core/importance/hide-names.ts';
 import { DEFAULT_DATASET, datasetsOf, matrixName } from '../../core/importance/text-names.ts';
 import { WORD_PIECES } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
-import type { Plan } from '../../core/plan/plan.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
+import { isWeightFile } from '../../core/release/update/same-tensors.ts';
 import type { FolderFiles, MergedParts, Source } from '../../ports/index.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
+import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
+import { digestFiles, wantedFiles } from '../inputs/fingerprint.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import type { Session } from '../runs/session.ts';
 import type { DigestedFolder } from './digested-folder.ts';
 import { saveCopy } from './guarded-folder.ts';
 import { type PrivateTextPorts, rememberText } from './private-texts.ts';
@@ -41,7 +43,7 @@ const TEXT_BYTES_MAX = 4 * 1024 * 1024;
 // The matrices of the largest models and chat exports are a few hundred megabytes.
 export const GIVEN_BYTES_MAX: number = 2 * 1024 * 1024 * 1024 - 1;
 const LICENSE_FILES = ['LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'];
-const MANIFEST_FILE = 'calibration/MANIFEST.json';
+export const MANIFEST_FILE = 'calibration/MANIFEST.json';
 // Files that determine bytes of an output, or appear in the card.
 const SMALL_FILES =
   /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|(tokenizer|tiktoken)\.model|README\.md)$/;
@@ -197,15 +199,24 @@ export class ReleaseInputs {
       const { bytes, sha256, entries, chunks, form } = made;
       return { file, name: file, bytes, sha256, entries, chunks, form };
     }
+    const given = await this.readGivenMatrix(model);
+    if (given === undefined) return undefined;
+    const { file, content, sha256 } = given;
+    await folder.raw.write(file, content);
+    return { file, name: file, bytes: content.length, sha256 };
+  }
+
+  /** The given imatrix, as the release would have it. */
+  async readGivenMatrix(
+    model: string,
+  ): Promise<{ file: string; content: Uint8Array; sha256: string } | undefined> {
     const { imatrix } = this.#request;
     if (imatrix === undefined) return undefined;
     const given = this.#ports.splitPath(imatrix.path).file;
     const found = await this.#givenFile(imatrix.path);
     const file = this.#isNamed ? given : matrixName(model, given);
-    const bytes = this.#isNamed ? found : withoutNames(file, found);
-    const sha256 = hex(await this.#ports.kernels.sha256(bytes));
-    await folder.raw.write(file, bytes);
-    return { file, name: file, bytes: bytes.length, sha256 };
+    const content = this.#isNamed ? found : withoutNames(file, found);
+    return { file, content, sha256: hex(await this.#ports.kernels.sha256(content)) };
   }
 
   /** The copies that this release puts beside its outputs. */
@@ -235,10 +246,40 @@ export class ReleaseInputs {
     return readGivenFile(given, this.#ports.openFile);
   }
 
-  /** Every file of the source that determines a byte of the release; of an adapter, without its base. */
-  sourceFiles(source: Source, plan: Plan, licenseFile: string | undefined): Promise<SourceFiles> {
+  /** The files of the source and of its base, as a lockfile that carries outputs of `earlier` would list them. */
+  async listNow(
+    { source, progress }: Pick<Session, 'source' | 'progress'>,
+    described: DescribedSource,
+    earlier: PureLock,
+  ): Promise<{ readonly source: SourceFiles; readonly base: SourceFiles }> {
+    const [licenseFile] = this.copies;
     const { merged } = source;
-    if (merged === undefined) return this.#listFiles(source, plan.fileDigests, licenseFile);
+    const weights = merged ? [] : wantedFiles(modelRead(described), described.files);
+    const digests = await digestFiles(source, weights, progress, this.#signal);
+    return {
+      source: await this.sourceFiles(source, digests, licenseFile, earlier),
+      base: merged ? await this.baseFiles(merged, licenseFile) : [],
+    };
+  }
+
+  /**
+   * Every file of the source that determines a byte of the release; of an adapter, without its base.
+   * @param digests of the weights that a run has read
+   * @param earlier the release whose outputs are carried, and whose weights therefore count too
+   */
+  sourceFiles(
+    source: Source,
+    digests: ReadonlyMap<string, string> | undefined,
+    licenseFile: string | undefined,
+    earlier?: PureLock,
+  ): Promise<SourceFiles> {
+    const { merged } = source;
+    const carried = earlier?.source.files.filter(isWeightFile) ?? [];
+    const weights = new Map<string, string | undefined>([
+      ...carried.map(({ file }) => [file, undefined] as const),
+      ...(digests ?? []),
+    ]);
+    if (merged === undefined) return this.#listFiles(source, weights, licenseFile);
     const own = [ADAPTER_FILE, merged.weightsFile].map((file) => [file, undefined] as const);
     return this.#listFiles(merged.adapter, new Map(own), licenseFile);
   }

@@ -1,115 +1,48 @@
 /**
  * Builds a folder that is ready to upload, with everything needed to reproduce it.
  *
- *   ReleaseRequest ──▶ run.ts makes the outputs ──▶ digests of every tensor ──▶ card, lockfile, …
+ *   ReleaseRequest ──▶ carry/: what stays of an earlier release ──▶ run.ts makes the rest ──▶ finish-release.ts
  *
  * The lockfile is written last and signed: a folder without one is unfinished, and the same command resumes it.
  * Outputs may stay on other machines. Read next: core/release/lock.ts; docs/release.md.
  */
 
-import type { Build } from '../../../proto/build.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import { listAccepted } from '../../../proto/events/notices.ts';
-import type { CheckedScore } from '../../../proto/events/score.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput, LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
-import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
-import type { Makers } from '../../../proto/formats/spread-record.ts';
-import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
-import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
-import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
-import type { Plan } from '../../core/plan/plan.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
-import { renderRecipe } from '../../core/recipe/render-recipe.ts';
-import { rowsOf } from '../../core/release/card/card-rows.ts';
-import type { CardParts } from '../../core/release/card/card-text.ts';
-import { REBUILT_FILE } from '../../core/release/claims.ts';
-import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
-import { GIT_ATTRIBUTES } from '../../core/release/large-files.ts';
-import { pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
-import { pureFiles } from '../../core/release/read-lock.ts';
-import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
-import { RECIPE_FILE } from '../../core/release/shell.ts';
-import type { Verify } from '../../core/release/signature.ts';
-import type { FolderFiles, Identity, MergedParts } from '../../ports/index.ts';
+import type { Entry } from '../../core/release/update/change-types.ts';
+import { withMeasuredKeys } from '../../core/release/update/measured-keys.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
-import { referenceOf } from '../measure/measure-source.ts';
+import { requireSpace } from '../runs/disk-space.ts';
 import { reportPlan } from '../runs/estimate.ts';
 import { openRun, type Run } from '../runs/open-run.ts';
 import { releaseDestination } from '../runs/output-paths.ts';
 import { recommend } from '../runs/recommend.ts';
 import { finishRun, makeOutputs } from '../runs/run.ts';
-import type { RunPorts } from '../runs/run-ports.ts';
-import { findEvent, type RunResult, type SealedOutputs } from '../runs/seal.ts';
+import type { RunResult } from '../runs/seal.ts';
 import { checkRequest, resolveOptions, selectOutputs } from '../runs/select-outputs.ts';
 import { readHeaders, type Session, type SessionContext, withSession } from '../runs/session.ts';
-import { Progress } from '../shared/progress.ts';
+import { outputFaults } from '../shared/faults.ts';
+import { doneEvent } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
-import { digestTensors } from './digest-tensors.ts';
-import { DigestedFolder } from './digested-folder.ts';
-import {
-  clearHead,
-  keptHead,
-  type LockedHead,
-  makeHead,
-  type PlannedHead,
-  planHead,
-} from './draft-head.ts';
-import { type ExistingPorts, joinExisting } from './existing-release.ts';
-import { gatherComparisons } from './gather-comparisons.ts';
-import { checkNewFolder, guardFolder } from './guarded-folder.ts';
-import { type Origin, repositoryOf } from './origin.ts';
-import { putOllama } from './put-ollama.ts';
-import { gatherClaims, readGiven } from './rebuilders.ts';
-import { putCard, readOwnCard, readSourceCard } from './release-card.ts';
-import { explainOtherGpu, recordGpus } from './release-gpu.ts';
-import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
-import { RemoteOutputReader } from './remote-output-reader.ts';
-import { scoreOutputs, withScores } from './score-outputs.ts';
-import { writeLock } from './write-lock.ts';
+import type { EarlierRelease } from './carry/earlier-release.ts';
+import { type PlannedCarrying, planCarrying, type Updating } from './carry/plan-carrying.ts';
+import { clearHead, keptHead, type LockedHead, planHead } from './draft-head.ts';
+import { explainConflict, joinExisting } from './existing-release.ts';
+import { type Delivered, type ReleaseParts, ReleaseWriter } from './finish-release.ts';
+import { checkNewFolder } from './guarded-folder.ts';
+import { readGiven } from './rebuilders.ts';
+import { readOwnCard } from './release-card.ts';
+import { checkNames, ReleaseInputs } from './release-inputs.ts';
+import type { Making, PreviousRelease, ReleasePorts } from './release-ports.ts';
 
-export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
-  /** The key of this machine; made if there is none. */
-  readonly identity: () => Promise<Identity>;
-  readonly build: Build;
-  readonly programUrl?: Build['url'];
-  readonly verify: Verify;
-}
-
-// Lockfile, signature, digests, attestations, the publisher's claim, README.md and REPRODUCE.md.
-const RUN_FILES = 7;
 // Uploads through LFS may still end at 50 GB, although the hub stores larger files.
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
-const PRIVATE_TEXT_NOTICE =
-  'the release includes neither your calibration text nor its name: --share-calibration adds both';
-
-/** What `reproduce` takes from the old lockfile, since nothing here determines it. */
-export interface PreviousRelease {
-  /** The origin of a source whose files all match the old lockfile. */
-  readonly origin: Origin;
-  /** That of an adapter's base model. */
-  readonly base?: Origin | undefined;
-  /** That of the MTP head. */
-  readonly head: Origin | undefined;
-  /** They name the graphics cards that its mixes were made for. */
-  readonly outputs: readonly LockedOutput[];
-  /** The number of keys that the card mentions. */
-  readonly rebuilt: number;
-  /** Whether it contains the texts, and the names of texts and matrix. */
-  readonly isNamed: boolean;
-}
-
-/** What other machines have computed besides the files, if they have made the release (roles/spread). */
-export interface Delivered extends Omit<Makers, 'names'> {
-  /** By the first file of each output. */
-  readonly scores: ReadonlyMap<string, CheckedScore | undefined>;
-  readonly moments: PureLock['moments'];
-}
 
 /** A release whose source is open, and whose run is resolved. */
 export interface OpenRelease {
@@ -124,377 +57,303 @@ export interface OpenRelease {
   finish(result: RunResult, delivered?: Delivered): Promise<readonly LockedOutput[]>;
 }
 
-/** @throws FaultError if the run cannot finish; the same command resumes */
-export function release(
+export interface ReleaseOptions {
+  readonly previous?: PreviousRelease;
+  readonly updating?: Updating;
+  /** Whether to make only as many outputs as the disk has space for. */
+  readonly inBatches?: boolean;
+}
+
+type ReleaseContext = Omit<SessionContext, 'ports'> &
+  Omit<ReleaseOptions, 'inBatches'> & { readonly batch?: number | undefined };
+
+/**
+ * @returns the entries that are left for later batches
+ * @throws FaultError if the run cannot finish; the same command resumes
+ */
+export async function release(
   asked: ReleaseRequest,
   ports: ReleasePorts,
   report: Report,
   drain: AbortSignal,
-  previous?: PreviousRelease,
-): Promise<void> {
-  return withRelease(asked, ports, { report, drain, previous }, async (opened) => {
-    if (asked.dryRun) await reportPlan(opened.run);
-    else {
-      const result = await opened.makeOutputs().catch((error: unknown) => {
-        throw explainOtherGpu(error, asked, opened.existing);
-      });
-      await opened.finish(result);
+  { inBatches, ...options }: ReleaseOptions = {},
+): Promise<readonly Entry[]> {
+  const context = { ...options, report, drain };
+  const batch = inBatches ? await findBatch(asked, ports, context) : undefined;
+  return await withProducer(asked, ports, { ...context, batch }, async (producer) => {
+    const { postponed } = producer;
+    if (postponed.length > 0) {
+      const names = postponed.map(({ name }) => name).join(', ');
+      const text = `the disk is too small for all types at once: ${names} will follow after an upload`;
+      report({ type: 'notice', text });
     }
+    await producer.produce();
+    return postponed;
   });
 }
 
-type ReleaseContext = Omit<SessionContext, 'ports'> & Pick<Making, 'previous'>;
-
-/** Calls `use` again if the run restarts. */
-export async function withRelease<Result>(
+/** The number of entries that fit on the disk together; it may exceed their count. */
+async function findBatch(
   asked: ReleaseRequest,
   ports: ReleasePorts,
-  { report, drain, previous, execution }: ReleaseContext,
+  context: ReleaseContext,
+): Promise<number> {
+  const updating = context.updating && { ...context.updating, onPlanned: () => true };
+  const quiet = { ...context, updating, report: () => undefined };
+  for (let batch = Number.MAX_SAFE_INTEGER; ; ) {
+    const { entries, fits } = await withProducer(
+      { ...asked, dryRun: true },
+      ports,
+      { ...quiet, batch },
+      async (producer) => ({ entries: producer.entries, fits: await producer.fitsOnDisk() }),
+    ).catch((error: unknown) => {
+      // The run itself reports what is wrong with the request.
+      if (error instanceof FaultError) return { entries: 0, fits: true };
+      throw error;
+    });
+    if (fits || entries <= 1) return batch;
+    batch = entries - 1;
+  }
+}
+
+/** For a release that another machine makes, and that therefore carries nothing. */
+export function withRelease<Result>(
+  asked: ReleaseRequest,
+  ports: ReleasePorts,
+  context: Omit<SessionContext, 'ports'>,
   use: (opened: OpenRelease) => Promise<Result>,
 ): Promise<Result> {
-  const request = await inlineRecipe(asked, ports);
-  const isNamed = previous?.isNamed ?? request.shareCalibration === true;
-  if (isNamed) checkNames(request, ports);
-  const key = await ports.identity();
-  const given = await readGiven(request, ports);
-  const own = await readOwnCard(request, ports);
-  const making = { report, drain, key, previous, isNamed, given, own };
-  const producer = new ReleaseProducer(request, ports, making);
-  const { request: quantize, quantization } = await checkRequest(producer.quantize, ports, false);
-  assert(quantize.kind === 'quantize', 'a release quantizes');
-  return await withSession(quantize, { ports, report, drain, execution }, async (session) =>
-    use(await producer.open(session, quantization?.recipe)),
+  return withProducer({ ...asked, replaceTypes: true }, ports, context, async (producer) =>
+    use(await producer.openRun()),
   );
 }
 
-interface Making {
-  readonly report: Report;
-  readonly drain: AbortSignal;
-  /** This machine's key. */
-  readonly key: Identity;
-  readonly previous?: PreviousRelease | undefined;
-  readonly isNamed: boolean;
-  /** What others have signed. */
-  readonly given: Awaited<ReturnType<typeof readGiven>>;
-  /** The file of `--card`. */
-  readonly own: CardParts | undefined;
+/** Calls `use` again if the run restarts. */
+async function withProducer<Result>(
+  asked: ReleaseRequest,
+  ports: ReleasePorts,
+  context: ReleaseContext,
+  use: (producer: ReleaseProducer) => Promise<Result>,
+): Promise<Result> {
+  const { report, drain, previous, updating, execution } = context;
+  const request = await inlineRecipe(asked, ports);
+  const isNamed = (previous ?? updating)?.isNamed ?? request.shareCalibration === true;
+  if (isNamed && updating === undefined) checkNames(request, ports);
+  const key = await ports.identity();
+  const given = await readGiven(request, ports);
+  const own = await readOwnCard(request, ports);
+  const making = { report, drain, key, previous, isNamed, given, own, startMs: ports.clock.now() };
+  const command = toQuantize(request, isNamed, ports);
+  const { request: quantize, quantization } = await checkRequest(command, ports, false);
+  assert(quantize.kind === 'quantize', 'a release quantizes');
+  const opening = { ...context, request, command, commandRecipe: quantization?.recipe };
+  return await withSession(quantize, { ports, report, drain, execution }, async (session) =>
+    use(await ReleaseProducer.open(session, opening, making, ports)),
+  );
 }
 
-class ReleaseProducer {
-  readonly quantize: QuantizeRequest;
-  readonly #request: ReleaseRequest;
-  readonly #ports: ReleasePorts;
-  readonly #making: Making;
-  readonly #inputs: ReleaseInputs;
-  readonly #startMs: number;
-  readonly #self: PeerId;
-  /** The release that the folder had before. */
-  #lockFile: LockFile | undefined;
-  #offloaded: readonly Comparison[] = [];
-  #head: PlannedHead | undefined;
-  /** The head that the folder has, if none is asked for. */
-  #kept: LockedHead | undefined;
+function toQuantize(
+  request: ReleaseRequest,
+  isNamed: boolean,
+  ports: ReleasePorts,
+): QuantizeRequest {
+  const { imatrix, keepSplit, splitMaxBytes, splitMaxTensors } = request;
+  const { addRebuilt, card, mtp, replaceTypes, publish, dryRun = false, ...wanted } = request;
+  const isAsked = keepSplit || splitMaxBytes !== undefined || splitMaxTensors !== undefined;
+  return {
+    ...wanted,
+    ...(isAsked ? {} : HUB_PARTS),
+    kind: 'quantize',
+    dryRun,
+    shareCalibration: isNamed,
+    // The path of the matrix must not change any byte.
+    ...(imatrix && { imatrix: { ...imatrix, given: ports.splitPath(imatrix.path).file } }),
+  };
+}
 
-  constructor(request: ReleaseRequest, ports: ReleasePorts, making: Making) {
-    this.#self = peerIdOf(making.key.publicKey);
-    this.#request = request;
-    this.#ports = ports;
+interface Opening extends ReleaseContext {
+  readonly request: ReleaseRequest;
+  /** The same as a quantization. */
+  readonly command: QuantizeRequest;
+  readonly commandRecipe: Recipe | undefined;
+}
+
+/** What the folder adds to a command. */
+interface Joined {
+  readonly request: QuantizeRequest;
+  readonly lockFile?: LockFile | undefined;
+  /** Set if outputs may be carried. */
+  readonly earlier?: EarlierRelease | undefined;
+  readonly keptHead?: LockedHead | undefined;
+}
+
+/** A reproduction and an update have all they need in their lockfile. */
+async function joinFolder(
+  session: Session,
+  { request: asked, command, previous, updating }: Opening,
+  folder: { described: DescribedSource; outDir: string; inputs: ReleaseInputs },
+  ports: ReleasePorts,
+): Promise<Joined> {
+  if (previous !== undefined) return { request: command };
+  if (updating !== undefined) {
+    const { earlier } = updating;
+    return { request: command, lockFile: earlier.lockFile, earlier };
+  }
+  const { described, outDir, inputs } = folder;
+  const into = { outDir, replaceTypes: asked.replaceTypes, calibration: command.calibration };
+  const implied = await resolveOptions(command, described, session);
+  const { request, lockFile, earlier, here } = await joinExisting(implied, into, ports, session);
+  if (lockFile === undefined && !request.overwrite)
+    await checkNewFolder(outDir, inputs.copies, ports);
+  const hasHead =
+    asked.mtp === undefined && lockFile && here?.has(headFile(lockFile.lock.model.name));
+  return {
+    request,
+    lockFile,
+    earlier,
+    keptHead: hasHead ? await keptHead(lockFile.lock, folder, ports, session.drain) : undefined,
+  };
+}
+
+/** Only a release that carries outputs, or postpones some, has more than its selection. */
+type ReleasePlan = Pick<PlannedCarrying, 'selection'> & Partial<PlannedCarrying>;
+
+class ReleaseProducer {
+  readonly #session: Session;
+  readonly #opening: Opening;
+  readonly #parts: ReleaseParts;
+  readonly #plan: ReleasePlan;
+  readonly #making: Making;
+  readonly #ports: ReleasePorts;
+
+  private constructor(
+    session: Session,
+    opening: Opening,
+    parts: ReleaseParts,
+    plan: ReleasePlan,
+    making: Making,
+    ports: ReleasePorts,
+  ) {
+    this.#session = session;
+    this.#opening = opening;
+    this.#parts = parts;
+    this.#plan = plan;
     this.#making = making;
-    this.#inputs = new ReleaseInputs(request, making.isNamed, ports, making);
-    this.#startMs = ports.clock.now();
-    const { imatrix, keepSplit, splitMaxBytes, splitMaxTensors } = request;
-    const { addRebuilt, card, mtp, replaceTypes, dryRun = false, ...wanted } = request;
-    const isAsked = keepSplit || splitMaxBytes !== undefined || splitMaxTensors !== undefined;
-    this.quantize = {
-      ...wanted,
-      ...(isAsked ? {} : HUB_PARTS),
-      kind: 'quantize',
-      dryRun,
-      shareCalibration: making.isNamed,
-      // The path of the matrix must not change any byte.
-      ...(imatrix && { imatrix: { ...imatrix, given: ports.splitPath(imatrix.path).file } }),
-    };
+    this.#ports = ports;
   }
 
-  async open(session: Session, commandRecipe: Recipe | undefined): Promise<OpenRelease> {
-    const ports = this.#ports;
-    await this.#inputs.readFirst(session.source);
-    const described = await readHeaders(session);
-    const destination = releaseDestination(this.#request.out, described.name);
-    const { outDir } = destination;
-    this.#inputs.noteModel(described);
-    const checked = await checkRequest(await this.#complete(session, outDir, described), ports);
-    const selection = await selectOutputs(session, described, destination, checked, commandRecipe);
-    const log = new AttestationLog(ports.openFolder(outDir), this.#making.key);
-    const head = this.#head;
-    const run = await openRun(session, selection, { head, onAttested: log.attest.bind(log) });
+  static async open(
+    session: Session,
+    opening: Opening,
+    making: Making,
+    ports: ReleasePorts,
+  ): Promise<ReleaseProducer> {
+    const { request: asked, commandRecipe, updating, batch } = opening;
+    const inputs = new ReleaseInputs(asked, making.isNamed, ports, making);
+    await inputs.readFirst(session.source);
+    const headers = await readHeaders(session);
+    const described = { ...headers, whole: withMeasuredKeys(headers.whole, asked.measuredKeys) };
+    const outDir = updating?.earlier.outDir ?? releaseDestination(asked.out, described.name).outDir;
+    inputs.noteModel(described);
+    const head = await planHead(asked, { described, outDir }, ports, making);
+    const joined = await joinFolder(session, opening, { described, outDir, inputs }, ports);
+    const { earlier, lockFile } = joined;
+    const checked = await checkRequest(joined.request, ports);
+    const destination = { outDir, isRelease: true };
+    const whole = await selectOutputs(session, described, destination, checked, commandRecipe);
+    const keepsHead = updating?.keepsHead ?? head === undefined;
+    const carrying = { earlier, updating, batch, keepsHead, inputs, commandRecipe };
+    const plan: ReleasePlan =
+      earlier === undefined && batch === undefined
+        ? { selection: whole }
+        : await planCarrying(session, checked, whole, carrying, ports).catch((error: unknown) => {
+            throw explainConflict(error, asked, lockFile?.lock, outDir);
+          });
+    const { request } = plan.selection.outputs;
+    assert(request.kind === 'quantize', 'a release quantizes');
+    const parts = {
+      asked,
+      request,
+      source: session.source,
+      described: plan.selection.described,
+      outDir,
+      existing: lockFile,
+      carried: plan.carried,
+      head,
+      keptHead: joined.keptHead,
+      inputs,
+      log: new AttestationLog(ports.openFolder(outDir), making.key),
+    };
+    return new ReleaseProducer(session, opening, parts, plan, making, ports);
+  }
+
+  /** The number of types and sizes that this batch makes. */
+  get entries(): number {
+    return this.#plan.work?.made.length ?? 0;
+  }
+
+  get postponed(): readonly Entry[] {
+    return this.#plan.work?.postponed ?? [];
+  }
+
+  async fitsOnDisk(): Promise<boolean> {
+    if (this.#plan.work?.hasRun === false) return true;
+    try {
+      const { disk } = (await this.openRun()).run.strategy;
+      requireSpace([...disk.required, ...disk.calibration]);
+      return true;
+    } catch (error) {
+      if (error instanceof FaultError && error.kind === outputFaults.notEnoughDisk) return false;
+      throw error;
+    }
+  }
+
+  async produce(): Promise<void> {
+    const { asked, existing, outDir } = this.#parts;
+    const { work, isCurrent } = this.#plan;
+    const lacksInputs = asked.dryRun && this.#opening.updating?.hasInputs === false;
+    if (isCurrent || work?.hasRun === false || lacksInputs) return await this.#finishWithoutRun();
+    try {
+      const opened = await this.openRun();
+      if (asked.dryRun) await reportPlan(opened.run);
+      else await opened.finish(await opened.makeOutputs());
+    } catch (error) {
+      throw explainConflict(error, asked, existing?.lock, outDir);
+    }
+  }
+
+  async openRun(): Promise<OpenRelease> {
+    const { asked, head, log, existing, carried } = this.#parts;
+    const [ports, { command }] = [this.#ports, this.#opening];
+    const onAttested = log.attest.bind(log);
+    const run = await openRun(this.#session, this.#plan.selection, { head, onAttested });
     return {
       run,
-      request: this.#request,
-      existing: this.#existing,
+      request: asked,
+      existing: existing?.lock,
       // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
       makeOutputs: () => makeOutputs(run, async () => head && (await clearHead(head, ports))),
       finish: async (result, delivered) => {
-        const outputs = await this.#finish(run, result, log, delivered);
+        const parts = { ...this.#parts, source: run.source };
+        const made = { run, result, delivered };
+        const outputs = await new ReleaseWriter(parts, made, this.#making, ports).write();
         const scores = new Map(
           outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
         );
-        if (this.quantize.best) recommend(run, result, { outputs: scores }, this.quantize.sizes);
+        // The run knows only its own outputs, among which the best file may not be.
+        const isWhole = carried === undefined && this.postponed.length === 0;
+        if (command.best && isWhole) recommend(run, result, { outputs: scores }, command.sizes);
         await finishRun(run, result);
         return outputs;
       },
     };
   }
 
-  /** Adds what the folder has already. A release that is reproduced has all it needs in its lockfile. */
-  async #complete(
-    session: Session,
-    outDir: string,
-    described: DescribedSource,
-  ): Promise<QuantizeRequest> {
-    const { previous, report, drain } = this.#making;
-    this.#head = await planHead(this.#request, { described, outDir }, this.#ports, this.#making);
-    if (previous !== undefined) return this.quantize;
-    const { calibration } = this.quantize;
-    const into = { outDir, replaceTypes: this.#request.replaceTypes, calibration };
-    const implied = await resolveOptions(this.quantize, described, session);
-    const { request, lockFile, files } = await joinExisting(implied, into, this.#ports, report);
-    this.#lockFile = lockFile;
-    if (lockFile === undefined && !request.overwrite)
-      await checkNewFolder(outDir, this.#inputs.copies, this.#ports);
-    const lock = lockFile?.lock;
-    if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
-      this.#kept = await keptHead(lock, { described, outDir }, this.#ports, drain);
-    }
-    return request;
-  }
-
-  async #finish(
-    run: Run,
-    result: RunResult,
-    log: AttestationLog,
-    delivered: Delivered | undefined,
-  ): Promise<readonly LockedOutput[]> {
-    const { spec, described, source, report } = run;
-    const { outDir } = spec;
-    const { request, plan } = result.blocks;
-    assert(request.kind === 'quantize', 'a release quantizes');
-    const { kernels, build, selfTests, sha256, clock } = this.#ports;
-    const folder = new DigestedFolder(
-      guardFolder(outDir, this.#lockFile, report, this.#ports),
-      kernels,
-    );
-    const calibration = await this.#inputs.putTexts(
-      request.calibration,
-      findEvent(result, 'calibration'),
-      folder,
-    );
-    if (calibration?.privateTexts !== undefined && this.#making.previous === undefined)
-      report({ type: 'notice', text: PRIVATE_TEXT_NOTICE });
-    const written = findEvent(result, 'imatrix');
-    const imatrix = await this.#inputs.putMatrix(written, described.name, folder);
-    const licenseFile = await this.#inputs.putLicense(folder);
-    const head = await this.#makeHead();
-    const outputs = [...(await this.#digestTensors(run, result)), ...(head?.outputs ?? [])];
-    const rebuilt = await this.#gatherClaims(outputs, folder.raw);
-    const options = await this.#putOptions(request, described, result, folder);
-    const lock = pureLockOf({
-      version: build.version,
-      reference: referenceOf(described),
-      selfTests,
-      sha256,
-      calibration,
-      imatrix,
-      moments: delivered?.moments ?? result.imatrix.moments?.entries.slice(),
-      probed: result.imatrix.probed,
-      outputs,
-      rebuilt: rebuilt.keys,
-      model: described.model,
-      checkpoint: calibration === undefined ? undefined : described.measured?.(),
-      options,
-      source: {
-        ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
-        files: await this.#inputs.sourceFiles(source, plan, licenseFile),
-      },
-      base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
-    });
-    if (head !== undefined) lock.mtp = head.source;
-    lock.outputs = delivered
-      ? withScores(result, lock, delivered.scores)
-      : await scoreOutputs(run, result, lock, this.#existing);
-    Object.assign(lock, recordGpus(lock, spec, this.#request, this.#earlier));
-    for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name)))
-      report({ type: 'notice', text });
-    const compared = delivered?.comparisons ?? run.ports.offloading?.standing ?? [];
-    this.#offloaded = await gatherComparisons(plan, compared, [this.#existing, lock], folder.raw);
-    const card = await this.#putCard(lock, licenseFile, run, result, folder);
-    const where = { folder, report: this.#making.report };
-    await putOllama(described.model, where, this.#ports);
-    await folder.put('.gitattributes', GIT_ATTRIBUTES);
-    const whole = { ...lock, card, files: folder.files };
-    await this.#writeRemoteOutputs(result.files, folder.raw);
-    const attestations = await this.#attestations(plan, log);
-    const seconds = (clock.now() - this.#startMs) / 1000 + (delivered?.seconds ?? 0);
-    const facts = { seconds, attestations, rebuilt: rebuilt.text, offloaded: this.#offloaded };
-    const signing = {
-      ...this.#making,
-      ...facts,
-      model: described.model,
-      peers: result.files.peers,
-    };
-    await writeLock(whole, signing, folder.raw, this.#ports);
-    await this.#inputs.setAside(this.#existing, whole, outDir);
-    this.#reportRelease(whole, outDir, result.files, rebuilt.text !== '');
-    // The release is complete, without that line.
-    if (rebuilt.refused !== undefined) throw rebuilt.refused;
-    return lock.outputs;
-  }
-
-  get #existing(): PureLock | undefined {
-    return this.#lockFile?.lock;
-  }
-
-  /** The release that this one reproduces or extends. */
-  get #earlier(): PreviousRelease | PureLock | undefined {
-    return this.#making.previous ?? this.#existing;
-  }
-
-  async #putOptions(
-    request: QuantizeRequest,
-    described: DescribedSource,
-    { blocks }: RunResult,
-    folder: DigestedFolder,
-  ): Promise<PureLock['options']> {
-    // This is what the user has asked for, not the default that follows from it.
-    const { shareCalibration } = this.#request;
-    const notices = [described, ...blocks.outputs].flatMap((each) => each.notices);
-    const allow = listAccepted(notices, request.allow);
-    const options = requestedOptionsOf(
-      { ...request, shareCalibration, allow, mmproj: madeEncoders({ request, described }) },
-      described,
-    );
-    if (options.recipe !== undefined)
-      await folder.put(RECIPE_FILE, renderRecipe(options.recipe.plain));
-    return options;
-  }
-
-  #reportRelease(
-    whole: PureLock,
-    outDir: string,
-    { left }: SealedOutputs,
-    isRebuilt: boolean,
-  ): void {
-    const others = RUN_FILES + (isRebuilt ? 1 : 0) + (this.#offloaded.length === 0 ? 0 : 1);
-    const count = pureFiles(whole).length + others - left.outputs.length;
-    this.#making.report({ type: 'release', path: outDir, files: count, peer: this.#self });
-  }
-
-  /** The head that was asked for, else the one that the folder has already. */
-  async #makeHead(): Promise<LockedHead | undefined> {
-    if (this.#head === undefined) return this.#kept;
-    return await makeHead(this.#head, this.#ports, this.#making, async (run, result, files) => {
-      const { repository, commit } = this.#making.previous?.head ?? repositoryOf(run.source);
-      return {
-        source: { repository, commit, files },
-        outputs: await this.#digestTensors(run, result),
-      };
-    });
-  }
-
-  async #lockBase(merged: MergedParts, licenseFile: string | undefined): Promise<PureLock['base']> {
-    const { repository, commit } = this.#making.previous?.base ?? repositoryOf(merged.base);
-    return { repository, commit, files: await this.#inputs.baseFiles(merged, licenseFile) };
-  }
-
-  async #putCard(
-    lock: Omit<PureLock, 'files'>,
-    licenseFile: string | undefined,
-    { described, source, spec: { outDir } }: Run,
-    result: RunResult,
-    folder: DigestedFolder,
-  ): Promise<string> {
-    const { own, report, drain } = this.#making;
-    const facts = {
-      lock,
-      licenseFile,
-      programUrl: this.#ports.programUrl,
-      model: described.model,
-      source: await readSourceCard(source, described, this.#request, lock, drain),
-      sentenceSettings: described.checkpoint?.sentenceSettings,
-      differences: listEmbedderLimits(described.model, described.checkpoint),
-      coverage: findEvent(result, 'coverage'),
-      perplexity: findEvent(result, 'perplexity'),
-    };
-    const where = {
-      folder,
-      outDir,
-      existing: this.#existing,
-      own,
-      report,
-      guests: this.#offloaded,
-    };
-    return await putCard(facts, where, this.#ports);
-  }
-
-  /** If all outputs are here now, the record of an earlier run is deleted. */
-  async #writeRemoteOutputs({ left }: SealedOutputs, folder: FolderFiles): Promise<void> {
-    const count = left.outputs.length;
-    if (count === 0) {
-      await folder.remove(REMOTE_OUTPUTS_FILE);
-      return;
-    }
-    await folder.write(REMOTE_OUTPUTS_FILE, encodeRemoteOutputs(left));
-    const which =
-      count === 1 ? 'one output is on another machine' : `${count} outputs are on other machines`;
-    const text = `${which}, see ${REMOTE_OUTPUTS_FILE}: quantd publish uploads from there`;
-    this.#making.report({ type: 'notice', text });
-  }
-
-  async #gatherClaims(
-    outputs: readonly LockedOutput[],
-    folder: FolderFiles,
-  ): Promise<Pick<Awaited<ReturnType<typeof gatherClaims>>, 'text' | 'keys' | 'refused'>> {
-    const { previous, given, report } = this.#making;
-    if (previous !== undefined) return { text: '', keys: previous.rebuilt, refused: undefined };
-    const ports = { ...this.#ports, own: this.#self };
-    const found = await gatherClaims(given, outputs, folder, ports);
-    if (given.length > 0) {
-      const who = found.keys === 1 ? '1 key' : `${found.keys} keys`;
-      const own = found.hasOwn ? '; the line signed by this machine does not count' : '';
-      report({ type: 'notice', text: `${REBUILT_FILE} has lines from ${who}${own}` });
-    }
-    if (found.outdated > 0) {
-      const text = `${found.outdated} lines of ${REBUILT_FILE} refer to earlier files and are left out`;
-      report({ type: 'notice', text });
-    }
-    return found;
-  }
-
-  async #attestations(plan: Plan, log: AttestationLog): Promise<string> {
-    const { text, missing } = await log.text(plan);
-    if (missing > 0) {
-      const reported = `${missing} units were computed earlier, and their signatures are no longer available`;
-      this.#making.report({ type: 'notice', text: reported });
-    }
-    return text;
-  }
-
-  async #digestTensors({ spec }: Run, result: RunResult): Promise<LockedOutput[]> {
-    const { outputs } = result.blocks;
-    const { sealed, left: record } = result.files;
-    const { openOutputs, network: networkOf, clock, startDigest } = this.#ports;
-    const directory = await openOutputs(spec.outDir);
-    const ports = { network: networkOf(), clock };
-    const left = record.outputs.map((output) => {
-      return { output, reader: new RemoteOutputReader(output, record.release, ports) };
-    });
-    const { report, drain: signal } = this.#making;
-    const progress = new Progress(clock, report);
-    try {
-      const files = { outputs, sealed, directory, left };
-      return await digestTensors({ ...files, startDigest, progress, signal });
-    } finally {
-      await directory.close();
-    }
+  async #finishWithoutRun(): Promise<void> {
+    const { source, report, startMs } = this.#session;
+    if (!this.#parts.asked.dryRun && !this.#plan.isCurrent)
+      await new ReleaseWriter(this.#parts, undefined, this.#making, this.#ports).write();
+    await source.remote?.forget(true);
+    report(doneEvent(this.#ports.clock, startMs));
   }
 }

@@ -19,7 +19,12 @@ import type { FolderFiles, Identity } from '../../ports/index.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { DigestedFolder, encoded } from './digested-folder.ts';
 
+/** Holds the signature before the lockfile is replaced, so that an update can go on after a crash between the two. */
+export const NEXT_SIGNATURE_FILE = '.quantd/next.sig';
+
 interface RunFacts {
+  /** The source on a hub that an update follows. */
+  readonly source: string | undefined;
   /** This machine's key. */
   readonly key: Identity;
   readonly model: Model;
@@ -35,7 +40,7 @@ interface RunFacts {
 
 export async function writeLock(
   lock: PureLock,
-  { key, model, isNamed, seconds, peers, offloaded, rebuilt, attestations }: RunFacts,
+  { key, model, isNamed, source, seconds, peers, offloaded, rebuilt, attestations }: RunFacts,
   folder: FolderFiles,
   { build, kernels, offer }: Pick<RunPorts, 'kernels' | 'offer'> & { readonly build: Build },
 ): Promise<void> {
@@ -43,6 +48,7 @@ export async function writeLock(
   const { commit } = build;
   const run = {
     commit,
+    source,
     seconds,
     isa: kernels.info.isa,
     threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,
@@ -80,7 +86,10 @@ export async function writeLock(
     publicKey: base64(key.publicKey),
     signature: base64(key.sign(bytes)),
   };
+  const signed = encoded(`${JSON.stringify(signature, undefined, 1)}\n`);
+  await folder.write(NEXT_SIGNATURE_FILE, signed);
   // The lockfile marks the folder as complete, so only its signature comes later.
   await folder.write(LOCK_FILE, bytes);
-  await folder.write(SIGNATURE_FILE, encoded(`${JSON.stringify(signature, undefined, 1)}\n`));
+  await folder.write(SIGNATURE_FILE, signed);
+  await folder.remove(NEXT_SIGNATURE_FILE);
 }

@@ -26,6 +26,7 @@ interface CleanPorts {
 const MAY_MEASURE = new Set<RunRequest['kind']>([
   'quantize',
   'release',
+  'update',
   'imatrix',
   'score',
   'tune',

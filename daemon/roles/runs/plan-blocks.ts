@@ -151,6 +151,7 @@ export function planEvent(
   };
   return {
     type: 'plan',
+    ...(spec.isRelease && { isRelease: true }),
     model: name,
     modelFrom: called?.from,
     architecture: model.shape.architecture,

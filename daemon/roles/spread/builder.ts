@@ -41,7 +41,7 @@ import type {
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { readBytes } from '../inputs/read-file.ts';
-import type { ReleasePorts } from '../release/release.ts';
+import type { ReleasePorts } from '../release/release-ports.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { makeDelivery } from './make-delivery.ts';
 

@@ -13,7 +13,8 @@ import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.
 import type { Plan } from '../../core/plan/plan.ts';
 import { readAttestation } from '../../core/release/read-attestations.ts';
 import { decodeBase64, SIGNATURE_BYTES, type Verify } from '../../core/release/signature.ts';
-import { type ReleasePorts, withRelease } from '../release/release.ts';
+import { withRelease } from '../release/release.ts';
+import type { ReleasePorts } from '../release/release-ports.ts';
 import type { Run } from '../runs/open-run.ts';
 import type { RunResult } from '../runs/seal.ts';
 import { type Collection, collectOutputs } from './collect-delivery.ts';

@@ -22,7 +22,7 @@ import { encodeJson } from '../../core/spread/assignment.ts';
 import type { BlobProvider } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { readBytes } from '../inputs/read-file.ts';
-import type { ReleasePorts } from '../release/release.ts';
+import type { ReleasePorts } from '../release/release-ports.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { banGuest, countResults, settleGuests } from './accept-result.ts';

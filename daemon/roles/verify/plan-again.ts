@@ -8,7 +8,7 @@ import type { LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { gramOf } from '../../core/importance/gram.ts';
-import type { Importance } from '../../core/importance/importance.ts';
+import { type Importance, NO_IMPORTANCE } from '../../core/importance/importance.ts';
 import { headFile, isCompanion } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
@@ -110,7 +110,7 @@ export async function checkRules(
     source.close(),
   );
   // The types depend on whether there is a matrix, not on its numbers, which may still be unknown.
-  const importance = lock.imatrix && noImportance;
+  const importance = lock.imatrix && NO_IMPORTANCE;
   const options = { ...optionsOf(request), importance, probed: lock.probed, dryRun: true };
   const locked = lock.outputs.filter((output) => !isCompanion(output.file, name));
   refuseOtherTypes(file, compareTypes(planOutputs(model, name, recipe.outputs, options), locked));
@@ -120,17 +120,6 @@ export async function checkRules(
 export function refuseOtherTypes(file: LockFile, [first]: readonly Finding[]): void {
   if (first !== undefined) throw otherContract(file, { ...first.detail, key: 'rules' });
 }
-
-const noImportance: Importance = {
-  file: '',
-  given: '',
-  entries: 0,
-  dataset: undefined,
-  chunks: 0,
-  notices: [],
-  tensors: new Map(),
-  misfits: new Map(),
-};
 
 /** The options of a release as a request, with the paths of this machine. */
 function requestedOptionsOf(lock: PureLock, folder: string): QuantizeRequest {

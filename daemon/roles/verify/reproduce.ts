@@ -39,18 +39,20 @@ import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
 import { encoded } from '../release/digested-folder.ts';
 import { readExistingLock } from '../release/existing-release.ts';
 import { listWrittenFiles } from '../release/guarded-folder.ts';
-import { type HubPorts, openPlace } from '../release/hub-release.ts';
+import { openPlace } from '../release/hub-release.ts';
 import { findInputs } from '../release/locked-inputs.ts';
-import { type ReleasePorts, release } from '../release/release.ts';
+import { release } from '../release/release.ts';
 import { readHeader, readWhole } from '../release/release-documents.ts';
+import type { ReleasePorts } from '../release/release-ports.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { checkFreeSpace } from '../shared/free-space.ts';
 import { Progress } from '../shared/progress.ts';
 import { compareInputs } from './compare-inputs.ts';
+import { readEarlierLocks } from './earlier-locks.ts';
 import { checkRules } from './plan-again.ts';
 import { type FileChecked, verifyFiles } from './verify-file.ts';
 
-export interface ReproducePorts extends ReleasePorts, HubPorts {
+export interface ReproducePorts extends ReleasePorts {
   /** `release`: the name of the release's folder; `id`: identifies the result. */
   readonly openRebuild: (directory: string, release: string, id: string) => Promise<RebuildFolder>;
 }
@@ -83,7 +85,10 @@ export async function reproduce(
   const { lock } = lockFile;
   const name = folderName(lock);
   if (request.attest !== undefined) await checkAttestFile(request.attest, ports);
-  tell(checkContracts(lockFile, ports));
+  const makers = [...(await readEarlierLocks(folder, lock, ports.verify)), lockFile];
+  for (const maker of makers) tell(checkContracts(maker, ports));
+  // The version that has made the tensors is the one that can make them again.
+  const [maker = lockFile] = makers;
   const id = hex(ports.sha256(new TextEncoder().encode(canonicalJson(lock))));
   const parent = request.directory ?? `${folder.path}/..`;
   const beside = `${parent}/.quantd-reproduce-${id.slice(0, ID_DIGITS)}`;
@@ -93,7 +98,7 @@ export async function reproduce(
   const paths = { ...sources, ...inputs, out: '' };
   const progress = new Progress(ports.clock, report);
   await compareInputs(lock, paths, ports, { progress, drain });
-  const isOwn = lock.quantd === ports.build.version;
+  const isOwn = makers.every((each) => each.lock.quantd === ports.build.version);
   if (!isOwn) await checkRules(lockFile, paths.source, ports, drain);
   const place = await ports.openRebuild(request.out ?? beside, name, id);
   await checkSpace(lock, place);
@@ -114,7 +119,7 @@ export async function reproduce(
     type: 'reproduced',
     model: lock.model.name,
     isSame,
-    ...(isOwn ? {} : { madeBy: lock.quantd }),
+    ...(isOwn ? {} : { madeBy: maker.lock.quantd }),
     files: checked.length,
     bytes: checked.reduce((sum, { bytes }) => sum + bytes, 0),
     tensors: checked.reduce((sum, { tensors }) => sum + tensors.length, 0),
@@ -123,7 +128,7 @@ export async function reproduce(
     ...attested,
     ...(request.keep ? { path: made.path } : {}),
   });
-  if (!isSame) throw notReproduced(faults, isOwn ? undefined : producerHint(lockFile));
+  if (!isSame) throw notReproduced(faults, isOwn ? undefined : producerHint(maker));
   report({ ...done, seconds: (ports.clock.now() - startMs) / 1000 });
 }
 
@@ -275,7 +280,7 @@ async function make(
   };
   const request = requestFromLock(lock, { ...paths, out: place.path });
   const signal = AbortSignal.any([drain, otherTokens.signal]);
-  await release(request, own, note, signal, previous).catch(async (error: unknown) => {
+  await release(request, own, note, signal, { previous }).catch(async (error: unknown) => {
     if (!otherTokens.signal.aborted) throw error;
     await place.remove([]);
     throw otherContract(file, {

@@ -51,6 +51,7 @@ import { readRemoteOutputs } from '../release/remote-outputs.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { readEarlierLocks } from './earlier-locks.ts';
 import { type PlannedAgain, type PlanPorts, planAgain, refuseOtherTypes } from './plan-again.ts';
 import { spotCheck } from './spot-check.ts';
 import { type Attested, verifyAttestations } from './verify-attestations.ts';
@@ -142,6 +143,7 @@ class Verification {
       .map((known) => ({ ...known, listed: digests.get(known.file) }));
     const listed = expected.filter((known) => known.listed !== undefined).length;
     await this.#card(folder, documents, named);
+    if (named === undefined) await this.#earlier(folder, documents);
     const attested = await this.#attested(folder, named);
     const rebuilt = await this.#rebuilt(folder, documents, named);
     const planned = await this.#plan(folder, source, documents);
@@ -190,6 +192,13 @@ class Verification {
       const bytes = await readSome(folder, CARD_FILE, CARD_BYTES_MAX);
       checkSection(decodeCard(CARD_FILE, bytes), digest, this.#ports.sha256);
     });
+    this.#tell(findings);
+  }
+
+  async #earlier(folder: ReleaseFolder, { lock }: Documents): Promise<void> {
+    const findings: Finding[] = [];
+    if (lock)
+      await asFinding(findings, () => readEarlierLocks(folder, lock.lock, this.#ports.verify));
     this.#tell(findings);
   }
 

@@ -23,6 +23,7 @@ interface XetContext extends Pick<UploadContext, 'transport' | 'onSkipped' | 'si
 
 // The library handles these itself: an unknown chunk, or an expired address.
 const STORAGE_ANSWERS = [400, 401, 403, 404, 416, 501];
+const CHUNK_BYTES_MAX: number = 128 * 1024;
 // A xorb has up to 64 MiB, and its ranges may come with multipart headers.
 const XORB_REPLY_BYTES_MAX: number = 80 * 1024 * 1024;
 // Nothing shows the progress of a request's body, so it gets the time that a very slow line needs.
@@ -57,7 +58,7 @@ export async function uploadChangedChunks(file: SentFile, context: XetContext): 
     onSkipped(bytes - skipped);
     skipped = bytes;
   };
-  const operations = [operationOf(file, original, signal)];
+  const operations = [await operationOf(file, original, signal)];
   const steps = commitIter({ ...access, title: '', operations, abortSignal: signal });
   for await (const step of steps) {
     if (step.event === 'phase' && step.phase === 'committing') break;
@@ -67,11 +68,18 @@ export async function uploadChangedChunks(file: SentFile, context: XetContext): 
   return true;
 }
 
-function operationOf(file: SentFile, original: Blob, signal: AbortSignal): CommitOperation {
+async function operationOf(
+  file: SentFile,
+  original: Blob,
+  signal: AbortSignal,
+): Promise<CommitOperation> {
   const { file: path, bytes, newHeader } = file;
   if (newHeader === undefined) {
     const content = new DiskBlob((offset, into) => file.read(offset, into, signal), 0, bytes);
-    return { operation: 'addOrUpdate', path, content };
+    // The library finds known chunks by the first chunk of the original, which a new header changes.
+    const start = new Blob([await original.slice(0, CHUNK_BYTES_MAX).arrayBuffer()]);
+    const edits = [{ content, start: 0, end: start.size }];
+    return { operation: 'edit', path, originalContent: start, edits };
   }
   const end = original.size - (bytes - newHeader.length);
   const edits = [{ content: new Blob([Buffer.from(newHeader)]), start: 0, end }];

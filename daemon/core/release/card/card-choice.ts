@@ -55,7 +55,7 @@ export function choiceSection(rows: readonly CardRow[], model: Sized, gpu?: GpuM
 const SUFFIXES: readonly (readonly [RegExp, string])[] = [
   [
     /^(?!like-).*_MIXR?$/,
-    "`_MIX`: about the size of the type in its name, with each tensor's type chosen by measuring this model. It can be slower on a CPU.",
+    "`_MIX`: about the size of the type in its name, with each tensor's type chosen by a search. It can be slower on a CPU.",
   ],
   [
     /_R$|^(?!like-).*_MIXR$/,

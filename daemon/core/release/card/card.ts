@@ -11,6 +11,7 @@ import { findDefect } from '../../../../proto/defects.ts';
 import { codeBlock, codeText, markdownText } from '../../../../proto/encoding/escape.ts';
 import type { LayerCoverage } from '../../../../proto/events/events.ts';
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
+import { earlierLockPath } from '../../../../proto/formats/lockfile.ts';
 import { recommended } from '../../advice/best-file.ts';
 import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../../advice/memory.ts';
 import type { ModelUse } from '../../advice/model-use.ts';
@@ -18,7 +19,7 @@ import type { SentenceSettings } from '../../checkpoint/sentence-settings.ts';
 import type { Model } from '../../models/family.ts';
 import { isOfEncoders } from '../../models/tensor-table.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
-import { hasImprovedOutputs } from '../lock.ts';
+import { isScoredAsBest } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
@@ -45,7 +46,7 @@ export interface CardFacts {
   readonly differences?: readonly string[];
   /** Undefined if nothing was measured, or the model has no experts. */
   readonly coverage:
-    | { readonly floor: number; readonly layers: readonly LayerCoverage[] }
+    | { readonly floor: number; readonly layers: readonly Omit<LayerCoverage, 'below'>[] }
     | undefined;
   /** Of the calibration text, if the user wanted it. */
   readonly perplexity: { readonly value: number; readonly error: number } | undefined;
@@ -68,7 +69,7 @@ export function sectionOf(facts: CardFacts): string {
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
     facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
-    qualitySection(rows, hasImprovedOutputs(lock.options)),
+    qualitySection(rows, isScoredAsBest(lock)),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
@@ -140,11 +141,32 @@ function methodLines(
   ].filter((line) => line !== false);
 }
 
+/** What the release has taken from other releases, or from its own past. */
+function historyLines({
+  options: { layoutsFrom, measuredKeys },
+  earlier = [],
+}: CardFacts['lock']): string[] {
+  const lines = earlier.map(({ quantd, outputs }) => {
+    const file = earlierLockPath(quantd);
+    return `- quantd ${markdownText(quantd)} made the tensors of ${outputs.length} of these files, and signed them in [${file}](${file}).`;
+  });
+  if (layoutsFrom !== undefined)
+    lines.push(
+      `- The sizes and the type of each tensor are taken from ${markdownText(layoutsFrom)}. Any search for them has measured that model, not this one.`,
+    );
+  if (measuredKeys !== undefined)
+    lines.push(
+      `- The headers have changed since the calibration and the scores, in ${Object.keys(measuredKeys).map(codeText).join(', ')}. The tensors are the same, and the lockfile has the earlier values.`,
+    );
+  return lines;
+}
+
 function madeSection({ lock, perplexity }: CardFacts, rows: readonly CardRow[]): string {
   const { calibration, imatrix, model } = lock;
   const lines = [
     `- Made with quantd ${lock.quantd}: ${model.tensors} tensors, ${model.elements} weights.`,
     ...methodLines(lock, rows),
+    ...historyLines(lock),
   ];
   if (calibration !== undefined) {
     const hidden = calibration.privateTexts?.length ?? 0;
@@ -195,14 +217,20 @@ function verifySection(lock: CardFacts['lock']): string {
       'The second needs the whole release, and also checks each tensor, the tables of this card and the signature.',
     '',
     codeBlock('sh', ['sha256sum -c --ignore-missing SHA256SUMS', 'quantd verify .']),
-    ...(lock.rebuilt === undefined ? [] : ['', rebuiltText(lock.rebuilt)]),
+    ...(lock.rebuilt === undefined ? [] : ['', rebuiltText(lock.rebuilt, lock)]),
   ].join('\n');
 }
 
 /** Not "people": nobody knows who holds a key. */
-function rebuiltText(keys: number): string {
+function rebuiltText(keys: number, lock: CardFacts['lock']): string {
   const who = keys === 1 ? 'One other key has' : `${keys} other keys have`;
-  return `${who} signed that the same files came out when they were made again ([rebuilt.ndjson](rebuilt.ndjson)). One person can have many keys.`;
+  const counts = rowsOf(lock).map(({ name, files }) => {
+    const parts = lock.outputs.filter(({ file }) => files.includes(file));
+    return { name, count: Math.min(...parts.map(({ rebuilt = 0 }) => rebuilt)) };
+  });
+  const each = counts.map(({ name, count }) => `${markdownText(name)} by ${count || 'none'}`);
+  const which = counts.every(({ count }) => count === keys) ? '' : `: ${each.join(', ')}`;
+  return `${who} signed that the same files came out when they were made again${which} ([rebuilt.ndjson](rebuilt.ndjson)). One person can have many keys.`;
 }
 
 function reproduceSection({ lock, programUrl }: CardFacts): string {
