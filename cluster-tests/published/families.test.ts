@@ -48,9 +48,6 @@ function ggufOf(name: string): Promise<string> {
     const gguf = join(scratch.path, `${name}.gguf`);
     const source = join(published, name);
     await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
-    // quantd marks every name, but other programs' files may lack the mark.
-    if (name === 'Phi 3 Mini')
-      await mustRunQuantd(['retouch', gguf, '--in-place', '--remove', 'general.name']);
     return gguf;
   };
   const known = converted.get(name) ?? made();
@@ -79,6 +76,9 @@ test.skipIf(whyNoOracle() !== undefined).each(['Phi-3-mini', 'phi3', 'Phi 3 Mini
   async (name) => {
     const [source, gguf] = [join(published, 'phi3'), join(scratch.path, `named-${name}.gguf`)];
     await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
+    // quantd marks every name, but other programs' files may lack the mark.
+    if (name === 'Phi 3 Mini')
+      await mustRunQuantd(['retouch', gguf, '--in-place', '--remove', 'general.name']);
     const vocabulary = vocabularyOf(describeModel(await readCheckpoint(source), name));
     const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
     const texts = ['<unk>', '<s>', '</s>', '<|endoftext|>', '<|end|>'].flatMap((token) =>
