@@ -73,7 +73,9 @@ note = "for tests alone"
 
 const UP = ['up', '--listen', ADDRESS];
 const PRUNED =
-  '--name Pruned --type TQ1_0 --pure --token-embedding-type TQ1_0 --prune-layers 1'.split(' ');
+  '--name Pruned --type TQ1_0 --pure --token-embedding-type TQ1_0 --prune-layers 1 --calibration none'.split(
+    ' ',
+  );
 const SHORT_TEXT = '--ctx 64 --chunks 4'.split(' ');
 const MEASURED = '--recipe every-field.toml --calibration text.txt --name Measured'.split(' ');
 

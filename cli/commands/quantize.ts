@@ -36,7 +36,7 @@ import {
   withGroup,
   withQueueOptions,
 } from '../options/shared-options.ts';
-import { gpuOf, sizesOf, withSizeOptions } from '../options/size-options.ts';
+import { listGpus, sizesOf, withSizeOptions } from '../options/size-options.ts';
 import {
   matrixFile,
   sourceFields,
@@ -339,6 +339,9 @@ function layoutFile({ like }: QuantizeOptions): QuantizeRequest['like'] {
   return like === undefined ? undefined : { path: sourceOf(like), given: like };
 }
 
+/** Whether the name of a type asks for a mix, or for refining. */
+export const hasSuffix = (type: string): boolean => /[_-](MIXR?|R)$/i.test(type);
+
 /** The fields of a request that `withRecipeOptions` describes. */
 export function recipeFields(
   source: string,
@@ -347,13 +350,13 @@ export function recipeFields(
 ): Omit<QuantizeRequest, 'dryRun'> {
   const sizes = sizesOf(options, command);
   const { best, refine, keepMoments } = options;
-  const hasSuffix = options.type.some((type) => /_(MIXR?|R)$/i.test(type));
-  if (keepMoments && !refine && !best && !hasSuffix && options.recipe === undefined) {
+  const isImproved = options.type.some(hasSuffix);
+  if (keepMoments && !refine && !best && !isImproved && options.recipe === undefined) {
     command.error('error: --keep-moments needs --refine');
   }
   const like = layoutFile(options);
   // The daemon drops the default text again if it finds that no output gains from it.
-  const isPlain = options.type.length > 0 && !(sizes || refine || best || hasSuffix || like);
+  const isPlain = options.type.length > 0 && !(sizes || refine || best || isImproved || like);
   const needsText = !isPlain && options.imatrix === undefined && options.recipe === undefined;
   const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
   return {
@@ -365,7 +368,7 @@ export function recipeFields(
     ),
     types: options.type,
     sizes,
-    gpu: gpuOf(options),
+    gpu: listGpus(options)[0],
     best,
     refine,
     keepMoments,

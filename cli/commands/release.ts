@@ -7,6 +7,7 @@
 import type { Command } from 'commander';
 import { MODEL_PLACEHOLDER, type Publishing } from '../../proto/requests/publishing.ts';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
+import { DEFAULT_TEXT } from '../options/calibration-options.ts';
 import { givenFile, list } from '../options/option-values.ts';
 import { publishingOf, withPublishOptions } from '../options/publish-options.ts';
 import {
@@ -20,7 +21,7 @@ import { headFields, hubOf, sourcesOf, withMoreSources } from '../options/source
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
 import { resolve } from '../system/paths.ts';
-import { recipeFields, type Usage, withRecipeOptions } from './quantize.ts';
+import { hasSuffix, recipeFields, type Usage, withRecipeOptions } from './quantize.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 export function addReleaseCommand(program: Command): void {
@@ -89,17 +90,32 @@ export function withReleaseOptions(command: Command) {
     .addOption(spreadOption());
 }
 
+type ReleaseOptions = OptionsOf<typeof withReleaseOptions>;
+
+/** Without an output a release is `--best`, and plain types are calibrated. The daemon drops what gains nothing. */
+function presetOf(options: ReleaseOptions): Partial<ReleaseOptions> | undefined {
+  const { type, size, calibration, best, refine, recipe, like, imatrix, fits, vram } = options;
+  const isDecided = [best, refine, recipe, like, imatrix, fits, vram].some(Boolean);
+  if (isDecided || size.length > 0) return undefined;
+  if (type.length === 0) return { best: true };
+  return calibration.length > 0 || type.some(hasSuffix)
+    ? undefined
+    : { calibration: [DEFAULT_TEXT] };
+}
+
 export function releaseRequest(
   source: string,
-  options: OptionsOf<typeof withReleaseOptions>,
+  options: ReleaseOptions,
   command: Usage,
 ): ReleaseRequest {
-  const { file, ...requested } = recipeFields(source, options, command);
+  const preset = presetOf(options);
+  const { file, ...requested } = recipeFields(source, { ...options, ...preset }, command);
   const files = options.addRebuilt.map(givenFile);
   return {
     ...requested,
     ...headFields(options),
     kind: 'release',
+    isPreset: preset === undefined ? undefined : true,
     scoreChunks: scoreChunksOf(options),
     out: resolve(options.out),
     addRebuilt: files.length === 0 ? undefined : files,

@@ -17,6 +17,7 @@ const otherNames: ReadonlyMap<string, string> = new Map(
     '--type': '-t -q --types --quant --quants --quantize --quantization --qtype --ftype --outtype',
     '--calibration': '-f --file --text --dataset --calibration-data --calibration-file',
     '--ctx': '--ctx-size',
+    '--publish': '--repo --upload --push',
     '--vram': '--gpu --gpu-memory',
     // Most commands have options with these names, which come first.
     '--fits': '--ram --memory',
@@ -125,6 +126,8 @@ class Words {
         if (/^\d+$/.test(word)) return this.#add('--threads', word);
         const isText = /\.(txt|jsonl?|raw)$/i.test(word);
         if (isText && this.#add('--calibration', word)) return true;
+        // A plan writes nothing, so its second argument is no output.
+        if (this.#command.name() === 'plan') return false;
         const needed = this.#command.options.filter(({ mandatory }) => mandatory);
         const lacking = ['--out', ...needed.map(({ long }) => long ?? '')].find((name) => {
           return !this.#options.has(name) && this.#optionOf(name) !== undefined;
@@ -147,8 +150,7 @@ class Words {
       const isNeeded = argument.required || errorText.includes(`argument '${argument.name()}'`);
       return isNeeded ? [argument.name().toUpperCase()] : [];
     });
-    // `release --best` chooses its own types.
-    const choosesTypes = this.#command.name() === 'release' && this.#options.has('--best');
+    const choosesTypes = this.#command.name() === 'release';
     const needsType =
       this.#optionOf('--type') !== undefined &&
       !choosesTypes &&

@@ -12,7 +12,7 @@ import { parseDefectCodes } from '../options/allow-option.ts';
 import { CHUNK_TOKENS_MAX, CHUNK_TOKENS_MIN } from '../options/calibration-options.ts';
 import { memorySize } from '../options/option-values.ts';
 import type { OptionsOf } from '../options/shared-options.ts';
-import { fileSizes } from '../options/size-options.ts';
+import { cardSizes, fileSizes } from '../options/size-options.ts';
 import type * as Api from './api.d.ts';
 
 /** A schema for every option, so that none is declared and then refused. */
@@ -126,7 +126,7 @@ export function outputOptionsOf(
     type: [...types],
     size: sizes.flatMap((size) => parseValue('sizes', () => fileSizes(size, []))),
     fits: fits === undefined ? undefined : parseValue('fits', () => memorySize(fits)),
-    vram: vram === undefined ? undefined : parseValue('vram', () => memorySize(vram)),
+    vram: vram === undefined ? undefined : parseValue('vram', () => cardSizes(vram)),
     calibration: [...calibration],
     best: options.best || undefined,
     overwrite: options.overwrite || undefined,

@@ -15,17 +15,18 @@ type CalibrationOptions = OptionsOf<typeof withCalibrationOptions<[], None>>;
 export const CHUNK_TOKENS_MIN = 16;
 export const CHUNK_TOKENS_MAX: number = 2 ** 20;
 const REPLICAS_MAX = 256;
-const DEFAULT_TEXT = 'default';
+export const DEFAULT_TEXT = 'default';
+const NO_TEXT = 'none';
 
 export function withCalibrationOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
   const calibration = new Option(
     '--calibration <files>',
-    'texts for computing an importance matrix, which can halve the error below 6 bits: files (repeatable), or default',
+    'texts for computing an importance matrix, which can halve the error below 6 bits: files (repeatable), default or none',
   );
   return command
-    .addOption(calibration.argParser(list).default<string[]>([], 'none'))
+    .addOption(calibration.argParser(list).default<string[]>([], 'as the outputs need'))
     .option(
       '--chat',
       "format paragraphs with the model's chat template, as is done with conversations",
@@ -70,7 +71,10 @@ export function calibrationOf(
   fallsBack: boolean,
   command: Pick<Command, 'error'>,
 ): CalibrationRequest | undefined {
-  if (options.calibration.length === 0 && !fallsBack) {
+  const isDeclined = options.calibration.join() === NO_TEXT;
+  if (isDeclined && fallsBack)
+    command.error('error: --calibration none needs plain types, such as --type Q4_K_M');
+  if (isDeclined || (options.calibration.length === 0 && !fallsBack)) {
     // The other options only make sense with a calibration text.
     const [, ...ways] = withCalibrationOptions(new Command()).options;
     const given = ways.find((way) => way.attributeName() in options);

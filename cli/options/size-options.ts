@@ -24,7 +24,7 @@ export function withSizeOptions(command: Command) {
       'size the file to run in this much free VRAM or RAM, such as 16GB (here GB means GiB)',
       memorySize,
     )
-    .option('--vram <size>', VRAM_HELP, memorySize)
+    .option('--vram <sizes>', `${VRAM_HELP}. A list makes a file for each card`, cardSizes)
     .option(
       '--fits-ctx <tokens>',
       'context length that must also fit, such as 32k (default: 8k)',
@@ -42,12 +42,21 @@ export function gpuOf({ vram, fits, fitsCtx }: MemoryOptions): GpuMemory | undef
   return vram === undefined ? undefined : { vramBytes: vram, ramBytes: fits, context: fitsCtx };
 }
 
+type CardsOptions = Omit<MemoryOptions, 'vram'> & { readonly vram?: readonly number[] };
+
+export function listGpus({ vram = [], ...memory }: CardsOptions): GpuMemory[] {
+  return vram.flatMap((card) => gpuOf({ ...memory, vram: card }) ?? []);
+}
+
+/** A single card without `--fits` is no size, since it may only describe the machine for a type. */
 export function sizesOf(
-  options: MemoryOptions & { size: Sizes },
+  options: CardsOptions & { size: Sizes },
   command: Pick<Command, 'error'>,
 ): Sizes | undefined {
   const { size, fits, fitsCtx } = options;
-  const gpu = gpuOf(options);
+  const gpus = listGpus(options);
+  const [gpu] = gpus;
+  if (gpus.length > 1) return [...size, ...gpus];
   if (fits !== undefined) return [...size, gpu ?? { fitsBytes: fits, context: fitsCtx }];
   if (gpu === undefined && fitsCtx !== undefined)
     command.error('error: --fits-ctx needs --fits or --vram');
@@ -86,6 +95,11 @@ export function fileSizes(text: string, before: Sizes): Sizes {
     throw new InvalidArgumentError('Write it as 15GiB, 4.5GB, bytes, or a type such as Q4_K_M.');
   });
   return [...before, ...sizes];
+}
+
+/** A comma after a digit separates nothing: it is a mistyped decimal point. */
+export function cardSizes(text: string): number[] {
+  return text.split(/(?<!\d),/).map((one) => memorySize(one));
 }
 
 export function contextTokens(text: string): number {

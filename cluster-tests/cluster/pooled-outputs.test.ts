@@ -159,7 +159,7 @@ test("outputs are written and left on all machines' disks, despite a restart", a
 
 const release = (...more: string[]): RunningCommand => {
   const [, ...options] = args('release', ...more);
-  return startRun(['release', ...options], coordinator.data);
+  return startRun(['release', ...options, '--calibration', 'none'], coordinator.data);
 };
 const publish = (...more: string[]): RunningCommand => {
   const address = ['--repo', 'org/tiny-GGUF', '--hub-url', hub.url, '--json'];
@@ -214,11 +214,15 @@ test('repeating the command without --leave collects the outputs, and recomputes
 test('split outputs in subfolders can also be written on other machines', async () => {
   const [, ...options] = args('parts', '--split-max-size', '2M');
   const parts = join(scratch.path, 'parts', 'tiny-GGUF');
-  await startRun(['release', ...options, '--leave'], coordinator.data).done;
+  await startRun(['release', ...options, '--calibration', 'none', '--leave'], coordinator.data)
+    .done;
   const { outputs } = remoteOutputsRecord.parse(
     JSON.parse(readFileSync(join(parts, REMOTE_OUTPUTS_FILE), 'utf8')),
   );
   expect(outputs.some(({ file }) => file.includes('/'))).toBe(true);
-  expect((await startRun(['release', ...options], coordinator.data).done).unitsMade).toBe(0);
+  expect(
+    (await startRun(['release', ...options, '--calibration', 'none'], coordinator.data).done)
+      .unitsMade,
+  ).toBe(0);
   expect(outputs.filter(({ file }) => !existsSync(join(parts, file)))).toEqual([]);
 });

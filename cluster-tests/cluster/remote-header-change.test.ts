@@ -129,9 +129,9 @@ test('an unfinished output on another machine keeps its blocks', async () => {
 });
 
 test('a release records remote outputs after a header change, and reproduce leaves them in place', async () => {
-  await start('release', 'releases', ...named, '--leave').done;
+  await start('release', 'releases', ...named, '--calibration=none', '--leave').done;
   await changeTemplate('seventh');
-  const again = start('release', 'releases', ...named, '--leave');
+  const again = start('release', 'releases', ...named, '--calibration=none', '--leave');
   expect(await again.done).toMatchObject({ unitsMade: 0 });
   const folder = at('releases', 'tiny-GGUF');
   const { outputs } = remoteOutputsRecord.parse(

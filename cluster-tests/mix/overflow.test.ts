@@ -181,7 +181,7 @@ describe.skipIf(whyNoOracle() !== undefined)('activations that overflow F16', ()
   test.each(
     sampleEvery(
       [
-        ['a score', ['--score-chunks=1']],
+        ['a score', ['--score-chunks=1', '--calibration=none']],
         ['a matrix', ['--no-score', '--calibration=default', ...SHORT]],
       ],
       2,

@@ -62,9 +62,10 @@ async function untilIdle(): Promise<void> {
 
 /** Fills in the placeholders, and shortens the calibration and the scored text. */
 function runnable(command: string): string {
-  const calibrates = /--(best|refine|size|calibration)\b|_R\b|imatrix SOURCE|^quantd score /.test(
-    command,
-  );
+  const calibrates =
+    /--(best|refine|size|calibration)\b|_R\b|imatrix SOURCE|^quantd (score|release(?!.*none)) /.test(
+      command,
+    );
   return (command + (calibrates ? ' --chunks 4 --ctx 64' : ''))
     .replace(/^quantd tune .*/, '$& --steps 2 --ctx 64 --score-chunks 1')
     .replace('15GiB', `${statSync(at('files/FILE.gguf')).size}`)

@@ -47,7 +47,7 @@ beforeAll(async () => {
   scratch = await makeScratch('whole-release');
   daemon = await connectQuantd(at('data'));
   const all = ['--mmproj', 'F16,bf16', '--mtp', HEAD, '--score-chunks', '1'];
-  await release('whole', '--type', 'Q4_K_M_MOE', ...all);
+  await release('whole', '--type', 'Q4_K_M_MOE', '--calibration', 'none', ...all);
 });
 afterAll(async () => {
   await endDaemons();
@@ -83,12 +83,21 @@ test('every quantd command of the card and of REPRODUCE.md runs', async () => {
 test('a release keeps its companions until their files are deleted', async () => {
   await release('kept', '--type', 'Q8_0', '--no-score', '--mmproj', 'BF16', '--mtp', HEAD);
   writeFileSync(at('kept', 'Tiny-GGUF', 'params'), '{"temperature": 0}');
-  await release('kept', '--type', 'Q4_0', '--no-score');
+  await release('kept', '--type', 'Q4_0', '--calibration', 'none', '--no-score');
   const files = () => lockOf('kept').outputs.map(({ file }) => file);
   expect(files()).toEqual(['Tiny-Q8_0.gguf', 'Tiny-Q4_0.gguf', COMPANIONS[0], COMPANIONS[2]]);
   expect(readFileSync(at('kept', 'Tiny-GGUF.private', 'params'), 'utf8')).toContain(': 0}');
   for (const file of ggufsOf('kept')) rmSync(at('kept', 'Tiny-GGUF', file));
-  await release('kept', '--type', 'Q4_0', '--no-score', '--mmproj', 'none');
+  await release(
+    'kept',
+    '--type',
+    'Q4_0',
+    '--calibration',
+    'none',
+    '--no-score',
+    '--mmproj',
+    'none',
+  );
   expect(files()).toEqual(['Tiny-Q8_0.gguf', 'Tiny-Q4_0.gguf']);
   expect(read('kept', 'README.md')).toContain('Text only');
 });

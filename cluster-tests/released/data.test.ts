@@ -245,6 +245,7 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
         'release',
         prunedSource,
         ...prunedOptions,
+        '--calibration=none',
         '--out',
         'releases',
       );

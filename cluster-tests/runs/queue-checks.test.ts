@@ -26,7 +26,7 @@ test('nothing is queued if a type or one of the models is wrong', async () => {
   const data = at('refusing');
   for (const [args, code] of [
     [['release', at('one'), '--type', 'Q4_KM'], 2],
-    [['release', at('one'), '--type', 'IQ2_XXS'], 2],
+    [['release', at('one'), '--type', 'IQ2_XXS', '--calibration', 'none'], 2],
     [['imatrix', at('missing')], 4],
     [['quantize', at('one'), scratch.path, '--type', 'Q8_0'], 4],
   ] as const) {

@@ -179,6 +179,7 @@ describe('on a cluster', () => {
       'org/model',
       '--type',
       'Q8_0,Q4_0',
+      '--calibration=none',
       '--split-max-tensors=20',
       '--score-chunks=2',
       '--leave',

@@ -52,7 +52,7 @@ test('a release interrupted during collection resumes with the same bytes', asyn
 test('an ordinary run can add a type to a --spread release', async () => {
   const spread = [...queue.release('extended'), '--no-score', '--spread', '--type'];
   await mustRunQuantd([...spread, 'Q8_0']);
-  const { stdout } = await mustRunQuantd([...spread, 'Q4_0']);
+  const { stdout } = await mustRunQuantd([...spread, 'Q4_0', '--calibration=none']);
   expect(stdout).toContain('this run is not spread');
   for (const type of ['Q8_0', 'Q4_0'])
     expect(existsSync(queue.at('extended', 'a-GGUF', `a-${type}.gguf`))).toBe(true);

@@ -11,6 +11,9 @@ import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.t
 import { memoryRepository } from '../support/hub/repository.ts';
 import { connectQuantd, makeScratch, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
 
+// A real model takes minutes.
+const RUN_MS_MAX = 1_800_000;
+
 export const SOURCE = 'test-org/tiny';
 /** A calibration and a score that take a tiny model a moment. */
 export const QUICK = ['--chunks', '4', '--ctx', '64', '--score-chunks', '1'];
@@ -40,6 +43,10 @@ export function findEvents<Type extends RunEvent['type']>(
 /** The digests of all tensors, by file. */
 export function tensorsOf({ outputs }: PureLock): Record<string, unknown> {
   return Object.fromEntries(outputs.map(({ file, tensors }) => [file, tensors]));
+}
+
+export function digestsOf({ outputs }: PureLock): Record<string, string> {
+  return Object.fromEntries(outputs.map(({ file, sha256 }) => [file, sha256]));
 }
 
 export class Publisher {
@@ -86,7 +93,7 @@ export class Publisher {
   }
 
   type(args: readonly string[], data = this.data): Promise<Run> {
-    return runQuantd([...args, ...this.hubOptions], { data });
+    return runQuantd([...args, ...this.hubOptions], { data, timeoutMs: RUN_MS_MAX });
   }
 
   /** @param ending `done`, or the code of a fault */

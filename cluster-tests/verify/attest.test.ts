@@ -69,7 +69,7 @@ test('a release counts the signers that have reproduced it', { tags: 'long' }, a
   await mustRunQuantd(again, { data: at('stranger') });
 
   // Of other files it says nothing: neither added, nor kept, nor counted.
-  const other = await release('Q4_0', '--add-rebuilt', sent);
+  const other = await release('Q4_0', '--calibration', 'none', '--add-rebuilt', sent);
   expect(other.stderr).toContain('QD-6562');
   // The release itself is complete.
   await mustRunQuantd(['verify', at('Q4_0', 'tiny-gemma4-GGUF')], { data: at('reader') });

@@ -32,7 +32,16 @@ beforeAll(async () => {
   hub = await startHub(repository);
   const data = join(scratch.path, 'data');
   daemon = await connectQuantd(data);
-  const args = ['release', 'test-org/tiny-k', '--type', 'Q4_0', '--out', scratch.path];
+  const args = [
+    'release',
+    'test-org/tiny-k',
+    '--type',
+    'Q4_0',
+    '--calibration',
+    'none',
+    '--out',
+    scratch.path,
+  ];
   await mustRunQuantd([...args, '--hub-url', hub.url], { data, environment: { HF_TOKEN: TOKEN } });
   folder = join(scratch.path, 'tiny-k-GGUF');
 });

@@ -144,6 +144,8 @@ const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
 const mix = z.strictObject({
   /** Whether it is also scaled and refined. */
   refine: z.literal(true).optional(),
+  /** Whether it gets a name that llama.cpp and Ollama fetch without a tag. Needs `refine`. */
+  isDefault: z.literal(true).optional(),
 });
 /** One pool of free RAM or VRAM, which must also hold this many tokens of context. */
 export const singleMemory = z.strictObject({ fitsBytes: byteCount, context: count.optional() });
@@ -274,6 +276,8 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
   addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
   /** Whether the types that the folder has already leave the release; their files stay. */
   replaceTypes: z.literal(true).optional(),
+  /** Whether `calibration` and `best` are only defaults, which apply where the model and its types gain from them. */
+  isPreset: z.literal(true).optional(),
   /** Set if the release is uploaded as it is made. */
   publish: publishing.optional(),
 });

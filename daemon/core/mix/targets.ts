@@ -25,7 +25,7 @@ import type { Forward } from '../models/forward.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
-import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
+import { DEFAULT_SUFFIX, type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import type { Steps } from '../recipe/steps.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
@@ -239,7 +239,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const staysOnCard = gpu !== undefined && 'type' in size && !placement?.offload.isSplit;
   const cardLimit = staysOnCard ? { vramBytes: gpu.vramBytes, context: gpu.context } : undefined;
   return {
-    name: `${ftype.name}${refine ? '_MIXR' : '_MIX'}`,
+    name: ftype.name + suffixOf(size),
     ftype,
     plain: 'type' in size ? ftype : below.ftype,
     refine,
@@ -251,6 +251,11 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     ...tensors,
     timeMax: timeLimit(rival, { bytes, shares, ...tensors }, active),
   };
+}
+
+function suffixOf({ refine, isDefault }: MixSize): string {
+  if (!refine) return '_MIX';
+  return isDefault ? DEFAULT_SUFFIX : '_MIXR';
 }
 
 type Tensors = Pick<Target, 'free' | 'fixed'>;

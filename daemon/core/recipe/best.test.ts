@@ -1,11 +1,20 @@
 import { expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
-import { type ModelSizes, withImplied } from './best.ts';
+import { type ModelSizes, withImplied, withUsefulPreset } from './best.ts';
 import { completeRequest } from './complete-request.ts';
 
 const requestOf = (fields: object) =>
   quantizeRequest.parse({ kind: 'quantize', source: '/m', out: '/out', ...fields });
-const WIDE = { Q8_0: 850, Q6_K: 660, Q5_K_M: 570, Q4_K_M: 490, Q3_K_M: 400, Q2_K: 320 };
+const WIDE = {
+  Q8_0: 850,
+  Q6_K: 660,
+  Q5_K_M: 570,
+  Q4_K_M: 490,
+  Q3_K_M: 400,
+  Q2_K: 320,
+  IQ4_XS: 440,
+  IQ2_M: 280,
+};
 
 function expanded(fields: object, bytes: Record<string, number> = WIDE) {
   const bytesOf = (type: string): number => bytes[type] ?? 0;
@@ -17,14 +26,26 @@ function expanded(fields: object, bytes: Record<string, number> = WIDE) {
   return { types, sizes };
 }
 const best = (...types: string[]) => types.map((type) => ({ type, refine: true }));
+const DEFAULT = { type: 'Q4_K_M', refine: true, isDefault: true };
 
 test('--best without a size makes a range of sizes, skipping near duplicates', () => {
   expect(expanded({ best: true })).toEqual({
-    types: ['Q8_0', 'Q4_K_M'],
-    sizes: best('Q6_K', 'Q5_K_M', 'Q4_K_M', 'Q3_K_M', 'Q2_K'),
+    types: ['Q8_0'],
+    sizes: [...best('Q6_K', 'Q5_K_M'), DEFAULT, ...best('IQ4_XS', 'Q3_K_M', 'Q2_K', 'IQ2_M')],
   });
   const flat = { Q8_0: 1210, Q6_K: 1204, Q5_K_M: 1172, Q4_K_M: 1162, Q3_K_M: 1150, Q2_K: 1147 };
-  expect(expanded({ best: true }, flat).sizes).toEqual(best('Q4_K_M'));
+  expect(expanded({ best: true }, { ...flat, IQ4_XS: 1160, IQ2_M: 1145 }).sizes).toEqual([DEFAULT]);
+  expect(expanded({ best: true, types: ['q4_k_m-mixr'] }).sizes).toEqual([DEFAULT]);
+});
+
+test('a release keeps its default calibration only below 6 bits, and where it can calibrate', () => {
+  const calibration = { default: true };
+  const preset = (fields: object, canCalibrate = true) =>
+    withUsefulPreset(requestOf({ ...fields, calibration }), canCalibrate);
+  expect(preset({ types: ['Q8_0', 'Q5_K_M'] }).calibration).toMatchObject(calibration);
+  expect(preset({ types: ['Q8_0', 'Q6_K'] }).calibration).toBeUndefined();
+  expect(preset({ types: ['Q4_0'] }, false).calibration).toBeUndefined();
+  expect(preset({ best: true }, false)).toMatchObject({ types: ['Q8_0'], best: undefined });
 });
 
 test('Q8_0 is chosen as soon as it fits, without a search', () => {

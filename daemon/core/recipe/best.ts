@@ -12,15 +12,18 @@ import {
   type MixSize,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
-import { blockTypes } from '../gguf/block-types.ts';
+import { blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { canonicalJson } from '../ids/canonical.ts';
-import { type Ftype, parseTypeName } from './ftypes.ts';
+import { DEFAULT_SUFFIX, type Ftype, parseTypeName, type TypeName } from './ftypes.ts';
 import { type RecipeOutput, usesImatrix } from './recipe.ts';
 
-// Each is a sixth to a fifth smaller than the next larger one. The first is always made.
-const LADDER = ['Q4_K_M', 'Q6_K', 'Q5_K_M', 'Q3_K_M', 'Q2_K'];
-// `llama-cli -hf` and Ollama take Q4_K_M unless they are told otherwise.
-const PLAIN = ['Q8_0', 'Q4_K_M'];
+// `llama-cli -hf` and Ollama take this type unless they are told otherwise, so it is always made.
+const DEFAULT_TYPE = 'Q4_K_M';
+// Of two types with nearly the same size, the earlier one is made.
+const LADDER = [DEFAULT_TYPE, 'Q6_K', 'Q5_K_M', 'Q3_K_M', 'Q2_K', 'IQ4_XS', 'IQ2_M'];
+const PLAIN = ['Q8_0'];
+// Above this an imatrix gains little.
+const CALIBRATED_BITS_MAX = 6;
 // With narrow rows or experts in MXFP4, several types have nearly the same size.
 const STEP_MIN = 0.02;
 
@@ -57,6 +60,20 @@ export function withImplied(
   return { request: isIdle ? { ...request, calibration: undefined } : request, notices };
 }
 
+/** Drops the calibration and `best` that a release gets by default, if this model or these types gain nothing from them. */
+export function withUsefulPreset(request: QuantizeRequest, canCalibrate: boolean): QuantizeRequest {
+  const { best, types } = request;
+  if (canCalibrate && (best || types.some(gainsFromImatrix))) return request;
+  return { ...request, types: best ? PLAIN : types, best: undefined, calibration: undefined };
+}
+
+/** @throws FaultError unknownFtype */
+export function gainsFromImatrix(name: string): boolean {
+  const { type } = parseTypeName(name).ftype;
+  const { blockElements } = blockTypes[type];
+  return 8 * rowBytes(type, blockElements) <= CALIBRATED_BITS_MAX * blockElements;
+}
+
 /** The card alone sets the size only if nothing else does. */
 export function listSizes({ sizes, gpu, types, recipe }: QuantizeRequest): MixSize[] | undefined {
   return sizes ?? (gpu !== undefined && types.length === 0 && !recipe ? [gpu] : undefined);
@@ -84,13 +101,15 @@ function expandBest(request: QuantizeRequest, model: ModelSizes): Implied {
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);
   if (!best && !isBlocked) return { request, notices: [] };
   if (hasOnlySizes && sizes.length === 0) {
-    const ladder = ladderOf(model).map((type) => bestOf({ type }));
+    const ladder = ladderOf(model).map((type) =>
+      bestOf(type === DEFAULT_TYPE ? { type, isDefault: true } : { type }),
+    );
     return { request: { ...request, types: PLAIN, sizes: ladder }, notices: [] };
   }
   const wanted = [...types.map((type) => ({ type })), ...sizes].map((size) => {
     if (!('type' in size)) return isRoomy(size) ? 'Q8_0' : bestOf(size);
-    const { ftype } = parseTypeName(size.type);
-    return isLossless(ftype) ? ftype.name : bestOf({ type: ftype.name });
+    const name = parseTypeName(size.type);
+    return isLossless(name.ftype) ? name.ftype.name : bestOf({ ...size, ...sizeOf(name) });
   });
   const plain = [...new Set(wanted.filter((each) => typeof each === 'string'))];
   const mixes = wanted.filter((each) => typeof each !== 'string');
@@ -107,6 +126,12 @@ function expandBest(request: QuantizeRequest, model: ModelSizes): Implied {
   };
 }
 
+function sizeOf({ name, ftype }: TypeName): MixSize {
+  return name.endsWith(DEFAULT_SUFFIX)
+    ? { type: ftype.name, isDefault: true }
+    : { type: ftype.name };
+}
+
 /** Neither an imatrix, a search nor refining improves these. */
 function isLossless({ type }: Ftype): boolean {
   return type === 'Q8_0' || !blockTypes[type].quantized;
@@ -117,7 +142,7 @@ function ladderOf({ bytesOf }: ModelSizes): string[] {
   for (const type of LADDER) {
     const bytes = bytesOf(type);
     const isApart = taken.every((other) => Math.abs(other.bytes - bytes) > STEP_MIN * bytes);
-    if (isApart || type === LADDER[0]) taken.push({ type, bytes });
+    if (isApart || type === DEFAULT_TYPE) taken.push({ type, bytes });
   }
   return taken
     .slice(1)
@@ -131,9 +156,7 @@ function ladderOf({ bytesOf }: ModelSizes): string[] {
  */
 export function withMixSizes(request: QuantizeRequest): QuantizeRequest {
   const mixes = request.types.map(parseTypeName).filter(({ isMix }) => isMix);
-  const named = mixes.map(({ ftype: { name: type }, refine }) =>
-    refine ? bestOf({ type }) : { type },
-  );
+  const named = mixes.map((name) => (name.refine ? bestOf(sizeOf(name)) : sizeOf(name)));
   const wanted = withRefinedSizes([...named, ...(request.sizes ?? [])], request);
   // A request may be completed twice.
   const sizes = [...new Map(wanted.map((size) => [canonicalJson(size), size])).values()];

@@ -134,6 +134,9 @@ export function parseFtype(text: string): Ftype {
   throw new FaultError(recipeFaults.unknownFtype, { why: explainUnknown(text, names) });
 }
 
+/** `_MIXR` for a file that llama.cpp and Ollama take for its plain type: they look for the type before a dot or a dash. */
+export const DEFAULT_SUFFIX = '-MIXR';
+
 /** The end of a file's name: an ftype, and what its suffix says. */
 export interface TypeName {
   readonly name: string;
@@ -145,9 +148,9 @@ export interface TypeName {
 
 /** @throws FaultError unknownFtype */
 export function parseTypeName(text: string): TypeName {
-  const [, base = text, found = ''] = /^(.+)(_MIXR?|_R)$/i.exec(text) ?? [];
+  const [, base = text, found = ''] = /^(.+)(_MIXR?|-MIXR|_R)$/i.exec(text) ?? [];
   const [ftype, suffix] = [parseFtype(base), found.toUpperCase()];
-  const [isMix, refine] = [suffix.startsWith('_MIX'), suffix.endsWith('R')];
+  const [isMix, refine] = [suffix.includes('MIX'), suffix.endsWith('R')];
   return { name: ftype.name + suffix, ftype, isMix, refine };
 }
 

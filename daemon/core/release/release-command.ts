@@ -6,6 +6,7 @@
 
 import { posixWord } from '../../../proto/encoding/escape.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import { gainsFromImatrix } from '../recipe/best.ts';
 import { isFlatPart } from './card/card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
@@ -91,8 +92,10 @@ function splitSize({ splitMaxBytes, splitAboveBytes }: PureLock['options']): str
   return splitMaxBytes % 1e9 === 0 ? `${splitMaxBytes / 1e9}G` : `${splitMaxBytes / 1e6}M`;
 }
 
-function imatrixArgs({ calibration, imatrix }: PureLock, { at, isNamed }: Places): string[] {
-  if (imatrix === undefined) return [];
+function imatrixArgs(lock: PureLock, { at, isNamed }: Places): string[] {
+  const { calibration, imatrix } = lock;
+  const isDeclined = lock.options.recipe === undefined && lock.options.types.some(gainsFromImatrix);
+  if (imatrix === undefined) return isDeclined ? ['--calibration', 'none'] : [];
   const share = flag('--share-calibration', isNamed);
   if (calibration === undefined) return ['--imatrix', at(imatrix.file), ...share];
   const { options, texts } = calibration;

@@ -174,7 +174,7 @@ async function adviseUse(
   request: ConvertRequest,
   signal: AbortSignal,
 ): Promise<Notice[]> {
-  const use = `load it with --lora ${shellWord(request.out)} on a GGUF of ${baseName} whose name does not end in _MIXR`;
+  const use = `load it with --lora ${shellWord(request.out)} on a GGUF of ${baseName} whose name does not end in MIXR`;
   const changed = await findChangedSetting(adapter, base, signal);
   if (changed === undefined) return [use];
   const why = `llama.cpp would use the base model's ${changed}`;

@@ -12,6 +12,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput, LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
+import { withUsefulPreset } from '../../core/recipe/best.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import type { Entry } from '../../core/release/update/change-types.ts';
 import { withMeasuredKeys } from '../../core/release/update/measured-keys.ts';
@@ -158,7 +159,16 @@ function toQuantize(
   ports: ReleasePorts,
 ): QuantizeRequest {
   const { imatrix, keepSplit, splitMaxBytes, splitMaxTensors } = request;
-  const { addRebuilt, card, mtp, replaceTypes, publish, dryRun = false, ...wanted } = request;
+  const {
+    addRebuilt,
+    card,
+    mtp,
+    replaceTypes,
+    publish,
+    isPreset,
+    dryRun = false,
+    ...wanted
+  } = request;
   const isAsked = keepSplit || splitMaxBytes !== undefined || splitMaxTensors !== undefined;
   return {
     ...wanted,
@@ -201,7 +211,9 @@ async function joinFolder(
   }
   const { described, outDir, inputs } = folder;
   const into = { outDir, replaceTypes: asked.replaceTypes, calibration: command.calibration };
-  const implied = await resolveOptions(command, described, session);
+  const canCalibrate = described.measured !== undefined;
+  const useful = asked.isPreset ? withUsefulPreset(command, canCalibrate) : command;
+  const implied = await resolveOptions(useful, described, session);
   const { request, lockFile, earlier, here } = await joinExisting(implied, into, ports, session);
   if (lockFile === undefined && !request.overwrite)
     await checkNewFolder(outDir, inputs.copies, ports);

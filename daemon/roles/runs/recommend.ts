@@ -88,7 +88,7 @@ export function recommend(
     score ? { name, bytes, kld: score.all.kld } : [],
   );
   const plainOf = (mix: string): PlainScore | undefined => {
-    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(/_MIXR$/, '');
+    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(/[_-]MIXR$/, '');
     const known = [...(scores.plainTypes ?? []), ...made];
     return type === mix ? undefined : known.find(({ name }) => name === type);
   };

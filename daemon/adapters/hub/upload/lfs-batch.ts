@@ -80,10 +80,18 @@ export async function requestUploads(
       const object = objects.find(({ oid }) => oid === file.sha256);
       const why = object === undefined ? 'no reason given' : object.error?.message;
       if (why !== undefined) throw unexpected(file, transport.mask(why));
-      if (object?.actions?.upload) uploads.set(file, uploadOf(file, object.actions.upload));
+      const offered = object?.actions?.upload;
+      if (!offered) continue;
+      const href = throughEndpoint(offered.href, transport.hubUrl);
+      uploads.set(file, uploadOf(file, { ...offered, href }));
     }
   }
   return uploads;
+}
+
+/** A proxying mirror passes on the addresses of huggingface.co, which would bypass it. */
+export function throughEndpoint(url: string, hubUrl: string): string {
+  return url.replace(/^https:\/\/huggingface\.co(?=\/)/, () => hubUrl);
 }
 
 /** Whether the storage lacks the file, and takes it through Xet. */

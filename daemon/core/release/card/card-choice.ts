@@ -54,14 +54,15 @@ export function choiceSection(rows: readonly CardRow[], model: Sized, gpu?: GpuM
 
 const SUFFIXES: readonly (readonly [RegExp, string])[] = [
   [
-    /^(?!like-).*_MIXR?$/,
+    /^(?!like-).*[_-]MIXR?$/,
     "`_MIX`: about the size of the type in its name, with each tensor's type chosen by a search. It can be slower on a CPU.",
   ],
   [
-    /_R$|^(?!like-).*_MIXR$/,
+    /_R$|^(?!like-).*[_-]MIXR$/,
     '`_R`: refined. The same types and size, with the weights rounded so that the output changes less.',
   ],
   [/^(?!like-).*_MIXR$/, '`_MIXR`: both. These files need no special version of llama.cpp.'],
+  [/-MIXR$/, '`-MIXR`: both. llama.cpp and Ollama fetch this file if you name no type.'],
   [
     /^like-.*_MIXR$/,
     "`like-…_MIXR`: another file's types, with scaled channels and refined weights.",
@@ -201,7 +202,7 @@ type Scored = Pick<CardRow, 'name' | 'bytes'> & { readonly score: FileScore };
 
 /** What a mix or refining has gained over the plain type, unless that is within the standard error. */
 function gainText({ name, bytes, score }: Scored, all: readonly Scored[]): string[] {
-  const base = name.replace(/_(MIXR?|R)$/, '');
+  const base = name.replace(/[_-](MIXR?|R)$/, '');
   const plain = all.find((other) => other.name === base);
   if (plain === undefined || !isBelow(score.all.kld, plain.score.all.kld)) return [];
   const gain = Math.round(100 * (1 - score.all.kld.value / plain.score.all.kld.value));

@@ -127,7 +127,7 @@ function methodLines(
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
   const isScaled = (name: string): boolean =>
-    stated.includes(name) ? outputs[stated.indexOf(name)]?.scale === true : name.endsWith('_MIXR');
+    stated.includes(name) ? outputs[stated.indexOf(name)]?.scale === true : name.endsWith('MIXR');
   const scaled = rows.filter(({ name }) => isScaled(name)).map(({ name }) => markdownText(name));
   return [
     plain.length > 0 &&
