@@ -72,7 +72,7 @@ function runnable(command: string): string {
     .replace('<Model>', 'SOURCE')
     .replace(/(?<=reproduce )(?=quantd\.lock)/, 'RELEASE/')
     .replace(/\bRELEASE\b/, 'DIR/SOURCE-GGUF')
-    .replace('…', '--best --out DIR --chunks 4 --ctx 64')
+    .replace(/^quantd update (?!--check).*/, '$& --yes')
     .replace(/--notify '.*'/, '--notify true')
     .replace('--repo org/name', '--repo org/published')
     .replace('--spot N', '--spot 2')
@@ -127,9 +127,10 @@ describe.each(pages)('%s', (page) => {
   });
 
   test.each(commandsOf(page))('%s', async (command) => {
-    if (!/^quantd (publish|verify|reproduce)|--add-rebuilt/.test(command))
+    if (!/^quantd (publish|update|verify|reproduce)/.test(command))
       rmSync(at('work/DIR'), { recursive: true, force: true });
-    else if (!existsSync(at('work/DIR'))) await shell(runnable('quantd release SOURCE …'));
+    else if (!existsSync(at('work/DIR')))
+      await shell(runnable('quantd release SOURCE --type Q4_K_M --out DIR'));
     await shell(runnable(command));
     await untilIdle();
   });

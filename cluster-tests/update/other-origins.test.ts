@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { soakTest } from '../support/soak.ts';
-import { Publisher, QUICK, SOURCE, templateWith, tensorsOf } from './publisher.ts';
+import { findEvents, Publisher, QUICK, SOURCE, templateWith, tensorsOf } from './publisher.ts';
 
 let me: Publisher;
 let template: string;
@@ -24,12 +24,16 @@ afterAll(() => me.close());
 test('a release of 0.9.0 keeps its tensors', async () => {
   const archive = join(root, 'fixtures/released/0.9.0/data.tar.gz');
   execFileSync('tar', ['-xzf', archive, '-C', me.at('old')]);
-  const [folder, data] = [me.at('old/releases/Best-GGUF'), me.at('old/laptop')];
-  await me.run(['publish', folder, '--repo', 'me/old', '--yes'], 'done', data);
+  const folder = me.at('old/releases/Best-GGUF');
+  // The archive leaves out the default text.
+  const text = 'quantd-default-2.jsonl';
+  cpSync(join(root, 'daemon/texts', text), join(folder, 'calibration', text));
+  await me.run(['publish', folder, '--repo', 'me/old', '--yes']);
   const before = me.lock('me/old');
   const source = ['--source', join(root, 'fixtures/published/qwen3')];
-  const update = ['update', 'me/old', ...source, '--chat-template', template];
-  await me.run([...update, '--out', me.at('new'), '--yes'], 'done', data);
+  const update = ['update', 'me/old', ...source, '--chat-template', template, '--out', me.at('new'), '--yes'];
+  const [{ key = '' } = {}] = findEvents(await me.run(update, 'QD-6901'), 'fault');
+  await me.run([...update, '--signer', key]);
   expect(tensorsOf(me.lock('me/old'))).toEqual(tensorsOf(before));
   expect(me.card('me/old')).toContain('Be mine');
   await me.run(['verify', 'me/old', '--download']);

@@ -57,7 +57,8 @@ describe.skipIf(isLeftOut)(WHAT, { tags: ['long', 'soak'], timeout: 1_800_000 },
     const hf = provideProgram('huggingface_hub=1.32.0', 'bin/hf') ?? skip();
     const llama = provideProgram('llama.cpp=9222=cpu*', 'bin/llama-completion') ?? skip();
     const env = {
-      HF_ENDPOINT: me.hub.url,
+      // hf takes the storage for the hub if both have the same host name.
+      HF_ENDPOINT: me.hub.url.replace('127.0.0.1', 'localhost'),
       HF_HOME: me.at('hf'),
       HF_HUB_DISABLE_TELEMETRY: '1',
       HF_HUB_DISABLE_UPDATE_CHECK: '1',
