@@ -43,7 +43,8 @@ test('the README contains commands to test', () => {
 });
 
 test.each(shown.filter((argv) => !hasOwnTest(argv)))('quantd %s %s …', async (...argv) => {
-  const brief = argv.includes('--best') || argv[0] === 'release' ? ['--chunks', '2', '--ctx', '64'] : [];
+  const brief =
+    argv.includes('--best') || argv[0] === 'release' ? ['--chunks', '2', '--ctx', '64'] : [];
   const given = [...argv.map((word) => places[word] ?? word), ...brief];
   const { code, stderr } = await runQuantd(given, { directory: scratch.path });
   expect(code, stderr).toBe(0);

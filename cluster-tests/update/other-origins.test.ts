@@ -31,7 +31,16 @@ test('a release of 0.9.0 keeps its tensors', async () => {
   await me.run(['publish', folder, '--repo', 'me/old', '--yes']);
   const before = me.lock('me/old');
   const source = ['--source', join(root, 'fixtures/published/qwen3')];
-  const update = ['update', 'me/old', ...source, '--chat-template', template, '--out', me.at('new'), '--yes'];
+  const update = [
+    'update',
+    'me/old',
+    ...source,
+    '--chat-template',
+    template,
+    '--out',
+    me.at('new'),
+    '--yes',
+  ];
   const [{ key = '' } = {}] = findEvents(await me.run(update, 'QD-6901'), 'fault');
   await me.run([...update, '--signer', key]);
   expect(tensorsOf(me.lock('me/old'))).toEqual(tensorsOf(before));

@@ -25,6 +25,9 @@ interface Existing {
   readonly files: ReadonlySet<string>;
 }
 
+const isMixOf = (name: string, type: string): boolean =>
+  name.startsWith(type) && /^[_-]MIXR?$/.test(name.slice(type.length));
+
 /**
  * @param asked with the content of its recipe, not a file
  * @returns also the names of the outputs that stay without being asked for
@@ -60,7 +63,9 @@ export function withKept(
   const isTwinLost = !asked.refine && rowsOf(lock).some(({ name }) => hasTwin(name));
   const option = isTwinLost ? '--refine' : asked.overwrite ? undefined : otherOption(asked, lock);
   if (option === undefined) {
-    return { request: { ...asked, types, recipe }, kept: [...kept, ...encoders.kept] };
+    const sized = asked.sizes?.flatMap((size) => ('type' in size ? typeName(size.type) : []));
+    const unasked = kept.filter((name) => !sized?.some((type) => isMixOf(name, type)));
+    return { request: { ...asked, types, recipe }, kept: [...unasked, ...encoders.kept] };
   }
   const command = releaseCommand(
     { ...lock, options: { ...options, types } },
