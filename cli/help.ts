@@ -97,7 +97,7 @@ const summaries: Readonly<Record<string, Summary>> = {
   install: { options: UP },
   join: { options: 'nearby word at name threads ram disk hours busy data', examples: ['join -'] },
   limits: {
-    options: 'threads ram disk hours busy battery upload download',
+    options: 'threads ram disk hours busy battery upload download auto-upgrade',
     examples: ['limits --hours 22-7 --threads 4'],
   },
   pause: { examples: ['pause --for 3h', 'pause tower'] },
@@ -111,7 +111,7 @@ const commandGroups: Readonly<Record<string, Names>> = {
   'GGUF commands:': 'import inspect split merge retouch',
   'Queue commands:': 'runs attach cancel retry status',
   'Cluster commands:':
-    'up join invite invites approve revoke peers pause resume limits agree leave service',
+    'up join invite invites approve revoke peers pause resume limits upgrade agree leave service',
 };
 
 const optionGroups: Readonly<Record<string, Names>> = {

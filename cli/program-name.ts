@@ -2,7 +2,8 @@
 
 import { basename, delimiter, dirname } from 'node:path';
 import { shellWord } from '../proto/encoding/escape.ts';
-import { ENTRY_NAME, layoutOf } from './installer/layout.ts';
+import { ENTRY_NAME } from '../proto/system/install-scripts.ts';
+import { layoutOf } from './installer/layout.ts';
 import { pathText } from './path-text.ts';
 import { resolve } from './system/paths.ts';
 

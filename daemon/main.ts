@@ -14,7 +14,7 @@ import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import type { Build } from '../proto/build.ts';
 import { printable, printableLines } from '../proto/encoding/escape.ts';
-import type { HelpView } from '../proto/events/events.ts';
+import type { HelpView, Status } from '../proto/events/events.ts';
 import { FaultError } from '../proto/fault.ts';
 import { LOG_FOLDER } from '../proto/formats/log-entry.ts';
 import { RUNS_FOLDER } from '../proto/formats/run-record.ts';
@@ -57,7 +57,7 @@ import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports/index.ts';
 import type { TuningKernels, TuningTools } from './ports/tuning.ts';
-import { exitForRestart } from './restart.ts';
+import { exitForRestart, type RestartCause } from './restart.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
@@ -235,19 +235,21 @@ async function begin(
     leave: () => process.exit(0),
     hasWork: () => service.runs.hasWork,
   });
-  const restart = (): boolean => {
-    const exit = exitForRestart(settings, lifetime);
+  const restart = (cause: RestartCause): boolean => {
+    const exit = exitForRestart(settings, lifetime, cause);
     if (exit === undefined) return false;
     isReplaced = true;
-    log.write('info', 'restarting with new limits');
+    log.write('info', `restarting with ${cause}`);
     // The request that has asked for it is answered first.
     setImmediate(() => leaveAfter(stop, log, exit));
     return true;
   };
   const cluster = opened?.cluster;
+  const hasRuns = (): boolean => service.runs.hasWork;
+  const upkeep = new Upkeep({ settings, limits, cluster, storage, clock, log, hasRuns, restart });
   const server = await serveLocalApi(path, service, {
     cluster,
-    upkeep: new Upkeep({ ...limits, machine: settings.name, cluster, storage, restart }),
+    upkeep,
     overviews,
     page,
     log,
@@ -264,7 +266,7 @@ async function begin(
     await service.close(isReplaced);
     await page.close();
     overviews.close();
-    storage.close();
+    upkeep.close();
     await working?.stop();
     await opened?.cluster.close();
     await server.close();
@@ -283,12 +285,20 @@ async function begin(
     });
   }
   if (settings.resumes) await service.runs.resume();
-  const { version, isa, threads, pid } = service.status();
+  reportStart(service.status(), settings, log, notices);
+}
+
+function reportStart(
+  status: Status,
+  { peering }: Settings,
+  log: LogFile,
+  notices: readonly string[],
+): void {
+  const { version, isa, threads, pid } = status;
   // The daemon of a single command has only its run to report.
-  if (settings.peering !== undefined) {
+  if (peering !== undefined)
     log.write('info', `quantd ${version} started: ${isa}, ${threads} threads, pid ${pid}`);
-  }
-  process.stdout.write(`${JSON.stringify({ status: service.status(), notices })}\n`);
+  process.stdout.write(`${JSON.stringify({ status, notices })}\n`);
 }
 
 /** Multiplications a second of this machine, timed at the first call. */

@@ -65,6 +65,6 @@ export function whyOtherVersion(own: Build, other: Build): string | undefined {
   const command = newer.commit === undefined ? UPGRADE : checkout(newer.commit);
   return (
     `it runs quantd ${buildText(other)}, this is ${buildText(own)}; ` +
-    `upgrade ${older} machine: ${SERVED}; in a checkout: ${command}`
+    `upgrade ${older} machine: quantd upgrade on a member, or ${SERVED}; in a checkout: ${command}`
   );
 }

@@ -4,21 +4,19 @@
  *   arguments ──▶ ClusterClient ──▶ text or NDJSON
  */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
 import type { Left, Revoked } from '../../proto/reports/cluster.ts';
 import type { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
 import { connectOwn, dataDirectory, findDaemon, isBusy, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
-import { print, printJson, writeWrapped } from '../format.ts';
+import { print, printJson } from '../format.ts';
 import { withGuestOptions } from '../options/limit-options.ts';
-import { collect, seconds, wholeNumber } from '../options/option-values.ts';
+import { collect } from '../options/option-values.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import {
-  isLoopbackOnly,
   renderApproved,
-  renderInvite,
   renderInvites,
   renderPeers,
   renderRevoked,
@@ -26,11 +24,10 @@ import {
 import { renderFreed } from '../views/disk-usage-view.ts';
 import { withMachineOptions } from './foreground.ts';
 import { agree } from './guests.ts';
+import { invite, withInviteOptions } from './invite.ts';
 import { runJoin } from './join.ts';
 import { runUp } from './up.ts';
-
-const CLOSED_WARNING =
-  'warning  other machines cannot connect to this one. Stop the daemon, and start it again with: quantd up --lan';
+import { upgrade } from './upgrade.ts';
 
 export function addClusterCommands(program: Command): void {
   withMachineOptions(
@@ -72,38 +69,9 @@ export function addClusterCommands(program: Command): void {
 }
 
 function addInviteCommands(program: Command): void {
-  withShared(program.command('invite').description('create an invite for other machines'))
-    .option('--uses <n>', 'number of machines that may use it', wholeNumber(1, 1000), 1)
-    .addOption(
-      new Option('--ttl <time>', 'time until it expires, such as 12h')
-        .argParser(seconds)
-        .default(86_400, '24h'),
-    )
-    .addOption(
-      new Option('--role <role>', 'role of the machines that use it; a guest is untrusted')
-        .choices(['worker', 'coordinator', 'guest'])
-        .default('worker'),
-    )
-    .option('--for <model>', 'for guests: check first that they can download ORG/NAME')
-    .option(
-      '--announce <address>',
-      'add an address to the invite, such as a router or container host: HOST:PORT (repeatable)',
-      collect,
-    )
-    .action(async ({ uses, ttl, role, announce, for: model, ...options }) => {
-      if (model !== undefined && role !== 'guest') {
-        throw new FaultError(commandFaults.badUsage, { why: '--for needs --role guest' });
-      }
-      await withRunning(options, async (cluster) => {
-        const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce, model });
-        if (options.json === true) printJson({ type: 'invite', ...invite });
-        else {
-          print(renderInvite(invite, Date.now()));
-          if (!announce?.length && isLoopbackOnly(await cluster.view()))
-            writeWrapped(process.stderr, [CLOSED_WARNING]);
-        }
-      });
-    });
+  withShared(
+    withInviteOptions(program.command('invite').description('create invites for other machines')),
+  ).action((options) => withRunning(options, (cluster) => invite(cluster, options)));
   withShared(program.command('invites').description('list invites')).action(async (options) => {
     await withAny(options, async (cluster) => {
       const invites = await cluster.invites();
@@ -112,7 +80,7 @@ function addInviteCommands(program: Command): void {
     });
   });
   withShared(program.command('revoke').description('revoke an invite or a membership'))
-    .argument('[which]', 'id of an invite; name or fingerprint of a member')
+    .argument('[which]', 'id or label of an invite; name or fingerprint of a member')
     .option('--away', 'revoke all members that are offline')
     .action(async (which, { away, ...options }) => {
       const show = (revoked: Revoked): void => {
@@ -156,6 +124,11 @@ function addMemberCommands(program: Command): void {
     .action(async (which, options) => {
       await withRunning(options, (cluster) => agree(cluster, which, options.json));
     });
+  withShared(
+    program
+      .command('upgrade')
+      .description("as a member: install the coordinator's version, and rejoin"),
+  ).action((options) => withAny(options, (_, client) => upgrade(client, options.json)));
   withShared(program.command('leave').description('leave the cluster'))
     .option('--end', 'dissolve the cluster that this machine created, for all its members')
     .option('--after-task', 'finish the current tasks first, without accepting new ones')

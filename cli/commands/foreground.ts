@@ -9,7 +9,7 @@ import type { Command, OptionValues } from 'commander';
 import type { Status } from '../../proto/events/events.ts';
 import { exitCodes } from '../../proto/fault.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
-import { RESTART_EXIT_CODE } from '../../proto/reports/upkeep.ts';
+import { RESTART_EXIT_CODE, UPGRADED_EXIT_CODE } from '../../proto/reports/upkeep.ts';
 import {
   type GUEST_NAMES,
   type LimitOptions,
@@ -19,6 +19,7 @@ import { ChildDaemon } from '../client/child-daemon.ts';
 import { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
 import { dataDirectory, isLocked, stopIdleDaemon, waitForDaemon } from '../client/daemon.ts';
+import { relaunch } from '../client/relaunch.ts';
 import { print, printJson } from '../format.ts';
 import { withLimitOptions } from '../options/limit-options.ts';
 import { collect } from '../options/option-values.ts';
@@ -117,8 +118,9 @@ export async function startForeground(
   const followRestarts = async (): Promise<number> => {
     for (;;) {
       const code = await daemon.exited;
-      if (code !== RESTART_EXIT_CODE) return code;
+      if (code !== RESTART_EXIT_CODE && code !== UPGRADED_EXIT_CODE) return code;
       if (daemon.isEnding) return 0;
+      if (code === UPGRADED_EXIT_CODE) return code;
       await daemon.start(args);
       // A machine that is no longer a member has nothing to resume, which `followCluster` notices.
       onRestart(cluster).catch(() => undefined);
@@ -158,6 +160,21 @@ export function machineArgs(options: ForegroundOptions): string[] {
  * @throws FaultError if the daemon was killed
  */
 export async function followCluster(
+  foreground: Foreground,
+  options: ForegroundOptions,
+  first?: ClusterView,
+): Promise<number> {
+  const code = await reportChanges(foreground, options, first);
+  if (code !== UPGRADED_EXIT_CODE) return code;
+  return await relaunch([
+    ...(foreground.isWorker ? ['join'] : ['up', '--no-invite']),
+    ...['--data', foreground.directory],
+    ...machineArgs(options),
+    ...(options.json === true ? ['--json'] : []),
+  ]);
+}
+
+async function reportChanges(
   { client, cluster, ended, isWorker, stop }: Foreground,
   { json = false }: { readonly json?: boolean },
   first?: ClusterView,

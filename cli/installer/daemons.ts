@@ -1,5 +1,6 @@
 /** Moves the service and the idle daemon of an earlier installation to the new one, or ends them. */
 
+import { ENTRY_NAME } from '../../proto/system/install-scripts.ts';
 import {
   dataDirectory,
   findDaemon,
@@ -10,7 +11,7 @@ import {
 import { managerOf } from '../service/service-manager.ts';
 import { system } from '../system/system.ts';
 import { installCommand } from './launchers.ts';
-import { ENTRY_NAME, type Layout } from './layout.ts';
+import type { Layout } from './layout.ts';
 
 export interface Service {
   /** Who has installed the program that it runs. */

@@ -50,6 +50,22 @@ export async function install(layout: Layout, tarball: string): Promise<void> {
   }
 }
 
+/** For a daemon that restarts by itself afterwards. The service, PATH and the menu stay as they are. */
+export async function upgrade(layout: Layout, tarball: string): Promise<void> {
+  const files = await openOwnFiles(layout);
+  try {
+    const { home } = await switchTo(files, layout, readFileSync(tarball));
+    await attempt('remove earlier versions', async () => {
+      await files.removeScratch();
+      for (const folder of files.listIn(layout.versions))
+        if (folder !== home && !isInUse(folder)) await files.remove(folder);
+      return [];
+    });
+  } finally {
+    files.close();
+  }
+}
+
 async function installPackage(files: OwnFiles, layout: Layout, tarball: Buffer): Promise<void> {
   const byNpm = findNpmInstallations(layout);
   const installed = await switchTo(files, layout, tarball);

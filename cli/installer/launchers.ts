@@ -2,7 +2,8 @@
 
 import { homedir } from 'node:os';
 import { posixWord, shellWord } from '../../proto/encoding/escape.ts';
-import { ENTRY_NAME, isWindows, type Layout } from './layout.ts';
+import { ENTRY_NAME } from '../../proto/system/install-scripts.ts';
+import { isWindows, type Layout } from './layout.ts';
 
 export const MARK = "Written by quantd's installer";
 

@@ -9,9 +9,11 @@
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import type { InstallScript } from '../../proto/system/install-scripts.ts';
-
-export const ENTRY_NAME = 'quantd.cjs';
+import {
+  ENTRY_NAME,
+  type InstallScript,
+  VERSIONS_FOLDER,
+} from '../../proto/system/install-scripts.ts';
 
 export const isWindows: boolean = process.platform === 'win32';
 
@@ -36,7 +38,7 @@ export interface Layout {
 export function layoutOf(folder: string): Layout {
   return {
     folder,
-    versions: join(folder, 'versions'),
+    versions: join(folder, VERSIONS_FOLDER),
     entry: join(folder, ENTRY_NAME),
     tarball: join(folder, 'quantd.tgz'),
     script: join(folder, SCRIPT_NAME),

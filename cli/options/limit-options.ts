@@ -20,7 +20,11 @@ export function withLimitOptions<A extends unknown[], O extends OptionValues>(
       'what to do on battery (default: pause only the work for other machines)',
     )
     .option('--upload <speed>', 'upload rate limit, such as 20Mbit')
-    .option('--download <speed>', 'download rate limit, such as 100Mbit');
+    .option('--download <speed>', 'download rate limit, such as 100Mbit')
+    .option(
+      '--auto-upgrade <on|off>',
+      "as a member: install the coordinator's newer versions unasked, which lets it run any code here (default: off)",
+    );
 }
 
 export function withGuestOptions<A extends unknown[], O extends OptionValues>(

@@ -162,8 +162,10 @@ export function renderInvites(invites: readonly InviteView[], nowMs: number): st
     `${invite.usesLeft} of ${invite.uses}`,
     expiryText(invite, nowMs),
     invite.state,
+    invite.label ?? '',
   ]);
-  return tableText([['id', 'role', 'uses left', 'expires', 'state'], ...rows], []);
+  const label = invites.some(({ label }) => label !== undefined) ? 'label' : '';
+  return tableText([['id', 'role', 'uses left', 'expires', 'state', label], ...rows], []);
 }
 
 export function renderRevoked({ kind, which, invitesEnded }: Revoked): string[] {
@@ -210,6 +212,24 @@ export function renderInvite(invite: InviteMade, nowMs: number): string[] {
     '',
     ...(invite.role === 'guest' ? GUEST_LINES : []),
     ...(invite.package?.scripts === undefined ? [] : fetchLines(invite.package)),
+  ];
+}
+
+/** Several invites that were made together, each on a line that can be copied. */
+export function renderInviteList(invites: readonly InviteMade[], nowMs: number): string[] {
+  const [first] = invites;
+  if (first === undefined) return [];
+  const join = first.needsInternet
+    ? 'quantd join - (from another network with --internet)'
+    : 'quantd join -';
+  return [
+    ...tableText(
+      invites.map(({ label = '', token }) => [label, token]),
+      [],
+    ),
+    '',
+    `Give each person one invite. It expires ${expiryText(first, nowMs)}, and is pasted into: ${join}`,
+    'quantd invites shows which are used, and quantd revoke LABEL cancels one.',
   ];
 }
 

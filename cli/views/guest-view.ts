@@ -18,9 +18,9 @@ export function visitLines({ visit }: ClusterView): string[] {
 
 export function guestLines(guests: readonly GuestsView[] = []): string[] {
   if (guests.length === 0) return [];
-  const rows = guests.flatMap(({ invite, machines }) =>
+  const rows = guests.flatMap(({ invite, label = invite, machines }) =>
     machines.map(({ name, fingerprint, state, activity, done, confirmed, waiting }, at) => [
-      ...[at === 0 ? invite : '', name, fingerprint, activity ?? state],
+      ...[at === 0 ? label : '', name, fingerprint, activity ?? state],
       ...[done, confirmed, waiting].map(String),
     ]),
   );
@@ -28,17 +28,19 @@ export function guestLines(guests: readonly GuestsView[] = []): string[] {
   return [
     '',
     ...tableText([header, ...rows], [4, 5, 6]),
-    ...guests.flatMap(({ invite, out }) => (out ? `${invite} was banned: ${out.why}` : [])),
+    ...guests.flatMap(({ invite, label = invite, out }) =>
+      out ? `${label} was banned: ${out.why}` : [],
+    ),
   ];
 }
 
 /** Guests that have connected, disconnected or been banned. */
 export function guestChanges(before: ClusterView | undefined, after: ClusterView): string[] {
   const linesOf = (view: ClusterView | undefined): string[] =>
-    (view?.guests ?? []).flatMap(({ invite, machines }) =>
+    (view?.guests ?? []).flatMap(({ invite, label = invite, machines }) =>
       machines.map(
         ({ name, fingerprint, state }) =>
-          `guest ${name} (${fingerprint}) of invite ${invite}: ${state}`,
+          `guest ${name} (${fingerprint}) of invite ${label}: ${state}`,
       ),
     );
   const known = linesOf(before);

@@ -266,7 +266,8 @@ test('a guest cannot reach or discover the other machines of the trusted cluster
     await nas.cluster.revoke('tower');
     await encoder.ended;
     await vi.waitFor(() => expect(curious.network.peers()).toHaveLength(1), 20_000);
-    expect(heard).toEqual([]);
+    // A standing says only whether its sender is paused, and its bandwidth.
+    expect(heard.filter((kind) => kind !== 'standing')).toEqual([]);
   } finally {
     await curious.stop();
   }

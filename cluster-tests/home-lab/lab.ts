@@ -1,10 +1,12 @@
 /** The daemons of a home lab, and what the system says about their processes. */
 
-import { readFileSync } from 'node:fs';
+import { execFile, execFileSync } from 'node:child_process';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from '../../cli/client/client.ts';
 import type { Status } from '../../proto/events/events.ts';
 import { type Daemon, startDaemon } from '../support/cluster.ts';
+import { providePackage } from '../support/install/test-package.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
 
 export const WAIT = { timeout: 120_000, interval: 100 };
@@ -46,4 +48,37 @@ export function anonymousBytes(pid: number): number {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   const sizes = [...status.matchAll(/^Rss(?:Anon|Shmem):\s+(\d+) kB$/gm)];
   return sizes.reduce((sum, [, kibibytes]) => sum + 1024 * Number(kibibytes), 0);
+}
+
+/** Installs a package into a home of its own, as install.sh does. @returns what stands for `quantd` there */
+export function installInto(home: string, tarball: string): Installation {
+  mkdirSync(home, { recursive: true });
+  const environment = {
+    HOME: home,
+    XDG_CONFIG_HOME: home,
+    XDG_DATA_HOME: home,
+    QUANTD_NO_MODIFY_PATH: '1',
+  };
+  const env = { ...process.env, ...environment, QUANTD_DATA: join(home, 'unused') };
+  execFileSync('sh', [join(providePackage(), 'install.sh'), tarball], { env });
+  return { program: [join(home, '.local/bin/quantd')], environment };
+}
+
+export interface Installation {
+  readonly program: readonly string[];
+  readonly environment: Environment;
+}
+
+/** Runs a command of an installed quantd, which may fail. */
+export function runInstalled(
+  { program: [command = ''], environment }: Installation,
+  data: string,
+  ...args: string[]
+): Promise<{ readonly code: number; readonly output: string }> {
+  const env = { ...process.env, ...environment, QUANTD_DATA: data };
+  return new Promise((resolve) => {
+    execFile(command, args, { env, maxBuffer: 2 ** 28 }, (error, stdout, stderr) =>
+      resolve({ code: Number(error?.code ?? 0), output: stdout + stderr }),
+    );
+  });
 }

@@ -37,8 +37,6 @@ test('--keep-going queues the good models, runs shows the results, and retry res
     'Q8_0',
     '--score-chunks',
     '1',
-    '--ctx',
-    '32',
     '--out',
     at('out'),
     '--yes',

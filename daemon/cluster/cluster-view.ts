@@ -27,6 +27,7 @@ const WHY_CHARACTERS_MAX = 400;
 export function viewInvite(invite: Invite, context: InviteContext): InviteView {
   return {
     id: invite.id,
+    label: invite.label,
     role: invite.role,
     uses: invite.uses,
     usesLeft: usesLeft(invite),
@@ -87,13 +88,14 @@ function viewRecord(
 export function viewCluster(
   membership: Membership,
   isWaiting: boolean,
-): Pick<ClusterView, 'state' | 'cluster' | 'epoch'> {
+): Pick<ClusterView, 'state' | 'cluster' | 'owner' | 'epoch'> {
   const { state } = membership;
   if (state === undefined) return { state: isWaiting ? 'nearby' : 'none' };
   const isIn = membership.roleOf(membership.self) !== undefined;
   return {
     state: membership.isOwner ? 'coordinator' : isIn ? 'member' : 'revoked',
     cluster: fingerprintOf(state.cluster, membership.ports.cryptography.sha256),
+    owner: state.cluster,
     epoch: newestKey(state).epoch,
   };
 }

@@ -257,6 +257,7 @@ export class Cluster implements LocalCluster {
     ttlSeconds,
     announce = [],
     model,
+    label,
   }: InviteRequest): Promise<InviteMade> {
     await this.#options.guests.checkModel(model);
     const announced = await askedAddresses(announce);
@@ -267,6 +268,7 @@ export class Cluster implements LocalCluster {
     const { token, invite } = await this.#admission.invite({
       role,
       uses,
+      label,
       ttlMs: ttlSeconds * 1000,
       addresses,
     });

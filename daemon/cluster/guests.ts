@@ -14,6 +14,7 @@ import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
 import type { GuestsView, GuestView } from '../../proto/reports/guests.ts';
 import {
+  badOption,
   DEFAULT_VALUE,
   GUEST_NAMES,
   type LimitOptions,
@@ -47,6 +48,9 @@ interface GuestsParts {
   readonly clock: Clock;
 }
 
+const noUpgrades = (): FaultError =>
+  badOption('--auto-upgrade', 'is not for guests, which do not trust their coordinator');
+
 const DRAWS = 2 ** 32;
 
 export class Guests {
@@ -57,6 +61,7 @@ export class Guests {
   readonly standings: Readonly<Record<'home' | 'guests', Standings>>;
   readonly #parts: GuestsParts;
   #hasGuestOptions = false;
+  #wantsUpgrades = false;
 
   constructor(parts: GuestsParts) {
     const { membership, worker, limits, hub, version, clock } = parts;
@@ -131,7 +136,8 @@ export class Guests {
         ...(stateOf(peer) === 'connected' && this.#activityOf(peer)),
         waiting: ledger.waiting.get(peer) ?? 0,
       }));
-      return { invite, machines: all, out };
+      const label = membership.state?.invites.find(({ id }) => id === invite)?.label;
+      return { invite, label, machines: all, out };
     });
     return membership.isOwner && views.length > 0 ? { guests: views } : {};
   }
@@ -161,11 +167,14 @@ export class Guests {
     );
     const isMember = membership.roleOf(membership.self) !== undefined;
     if (isForGuests && isMember && !membership.isGuest) throw new FaultError(guestFaults.noGuest);
+    if (membership.isGuest && change.autoUpgrade === 'on') throw noUpgrades();
+    this.#wantsUpgrades ||= change.autoUpgrade === 'on';
     this.#hasGuestOptions ||= isForGuests;
   }
 
   /** A user who agrees only to some models must not become a member that helps with all. */
   checkRole(isGuest: boolean): void {
+    if (this.#wantsUpgrades && isGuest) throw noUpgrades();
     if (this.#hasGuestOptions && !isGuest) throw new FaultError(guestFaults.noGuest);
   }
 }

@@ -1,5 +1,6 @@
-/** Faults of requests that concern another machine. */
+/** Faults of requests that concern another machine, and of upgrades. */
 
+import { UPGRADE } from '../../proto/build.ts';
 import { exitCodes, inArea } from '../../proto/fault.ts';
 
 export const upkeepFaults = inArea('cluster', {
@@ -26,5 +27,50 @@ export const upkeepFaults = inArea('cluster', {
     exit: exitCodes.environment,
     what: 'that machine could not do it',
     hint: 'run the command on that machine itself',
+  },
+});
+
+export const upgradeFaults = inArea('cluster', {
+  notMember: {
+    code: 'QD-8611',
+    exit: exitCodes.usage,
+    what: 'only a trusted member of a cluster can install the version of its coordinator',
+    hint: 'run the install script of the new version: docs/platforms.md',
+  },
+  notInstalled: {
+    code: 'QD-8612',
+    exit: exitCodes.environment,
+    what: "this copy of quantd was not installed by quantd's installer, so it cannot replace itself",
+    hint: `paste the install line that quantd peers prints on the coordinator; in a checkout: ${UPGRADE}`,
+  },
+  older: {
+    code: 'QD-8613',
+    exit: exitCodes.usage,
+    what: 'the coordinator has an older version, which is never installed',
+    hint: 'upgrade the coordinator instead: docs/platforms.md',
+  },
+  noPackage: {
+    code: 'QD-8614',
+    exit: exitCodes.network,
+    what: "the coordinator's package cannot be downloaded",
+    hint: 'check that quantd up is running there; in a checkout it needs npm run package -- --all first',
+  },
+  notSigned: {
+    code: 'QD-8615',
+    exit: exitCodes.mismatch,
+    what: "the package is not signed with the cluster owner's key, so nothing was installed",
+    hint: 'run quantd upgrade again; if that fails too, test the memory of both machines',
+  },
+  hasRuns: {
+    code: 'QD-8616',
+    exit: exitCodes.environment,
+    what: 'this machine has runs of its own, whose unfinished files an upgrade would start again',
+    hint: 'wait for them, or stop them: quantd cancel --all',
+  },
+  failed: {
+    code: 'QD-8617',
+    exit: exitCodes.environment,
+    what: 'the installer has failed, and the earlier version stays',
+    hint: 'remove the cause, and run quantd upgrade again',
   },
 });

@@ -7,61 +7,68 @@ import type {
   LocalUpkeep,
   PauseRequest,
   PauseView,
+  Upgraded,
 } from '../../proto/reports/upkeep.ts';
 import { type LimitOptions, RESOURCE_NAMES } from '../../proto/requests/limit-options.ts';
 import type { UpkeepRequest } from '../../proto/upkeep-messages.ts';
 import { apiFaults } from '../adapters/api/api-faults.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import type { LimitStore } from '../limits/limit-store.ts';
-import type { Pauses } from '../limits/pauses.ts';
 import { RemoteUpkeep } from './remote-upkeep.ts';
 import type { Storage } from './storage.ts';
+import { type UpgradeParts, Upgrades } from './upgrades.ts';
 
-interface UpkeepParts {
-  readonly machine: string;
-  readonly store: LimitStore;
-  readonly pauses: Pauses;
+interface UpkeepParts extends Omit<UpgradeParts, 'cluster' | 'restart'> {
+  readonly settings: UpgradeParts['settings'] & { readonly name: string };
   /** Undefined if the daemon belongs to no network. */
   readonly cluster: Cluster | undefined;
   readonly storage: Storage;
   /** Replaces this daemon soon. @returns false if nothing would start the next one */
-  readonly restart: () => boolean;
+  readonly restart: (cause: 'new limits' | 'a new version') => boolean;
 }
 
 export class Upkeep implements LocalUpkeep {
   readonly #parts: UpkeepParts;
   readonly #remote: RemoteUpkeep | undefined;
+  readonly #upgrades: Upgrades | undefined;
 
   constructor(parts: UpkeepParts) {
-    const { cluster, pauses, storage } = parts;
+    const { cluster, limits, storage } = parts;
     const cleanData = (request: CleanRequest) => storage.cleanData(request);
+    const restart = (): boolean => parts.restart('a new version');
     this.#parts = parts;
-    this.#remote = cluster && new RemoteUpkeep({ cluster, pauses, cleanData });
+    this.#remote = cluster && new RemoteUpkeep({ cluster, pauses: limits.pauses, cleanData });
+    this.#upgrades = cluster && new Upgrades({ ...parts, cluster, restart });
+  }
+
+  close(): void {
+    this.#upgrades?.close();
+    this.#parts.storage.close();
   }
 
   limits(): LimitsView {
-    return { ...this.#ownPause(), limits: this.#parts.store.stored.options };
+    return { ...this.#ownPause(), limits: this.#parts.limits.store.stored.options };
   }
 
   async changeLimits(change: LimitOptions): Promise<LimitsView> {
-    const { store, pauses, cluster, restart } = this.#parts;
+    const { limits, cluster, restart } = this.#parts;
+    const { store, pauses } = limits;
     cluster?.checkLimits(change);
     const before = store.stored.options;
     await store.change(change);
     await pauses.look();
     const isResized = RESOURCE_NAMES.some((name) => before[name] !== store.stored.options[name]);
-    return { ...this.limits(), restarts: isResized && restart() };
+    return { ...this.limits(), restarts: isResized && restart('new limits') };
   }
 
   async pause({ machine, seconds }: PauseRequest): Promise<PauseView> {
     const other = await this.#askOther(machine, { kind: 'pause', seconds });
-    if (other === undefined) await this.#parts.pauses.pause(undefined, seconds);
+    if (other === undefined) await this.#parts.limits.pauses.pause(undefined, seconds);
     return other ?? this.#ownPause();
   }
 
   async resume({ machine }: Pick<PauseRequest, 'machine'>): Promise<PauseView> {
     const other = await this.#askOther(machine, { kind: 'resume' });
-    if (other === undefined) await this.#parts.pauses.resume(undefined);
+    if (other === undefined) await this.#parts.limits.pauses.resume(undefined);
     return other ?? this.#ownPause();
   }
 
@@ -73,6 +80,11 @@ export class Upkeep implements LocalUpkeep {
     return { ...(await storage.clean(request)), machines };
   }
 
+  async upgrade(): Promise<Upgraded> {
+    if (this.#upgrades === undefined) throw new FaultError(apiFaults.withoutCluster);
+    return await this.#upgrades.upgrade();
+  }
+
   /** Undefined if the request is for this machine. */
   async #askOther(
     which: string | undefined,
@@ -80,7 +92,7 @@ export class Upkeep implements LocalUpkeep {
   ): Promise<PauseView | undefined> {
     if (which === undefined) return undefined;
     if (this.#remote === undefined) {
-      if (which === this.#parts.machine) return undefined;
+      if (which === this.#parts.settings.name) return undefined;
       throw new FaultError(apiFaults.withoutCluster);
     }
     const machine = this.#remote.find(which);
@@ -90,6 +102,6 @@ export class Upkeep implements LocalUpkeep {
   }
 
   #ownPause(): PauseView {
-    return { machine: this.#parts.machine, pause: this.#parts.pauses.why('others') };
+    return { machine: this.#parts.settings.name, pause: this.#parts.limits.pauses.why('others') };
   }
 }

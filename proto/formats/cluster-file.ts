@@ -7,8 +7,8 @@
 
 import * as z from 'zod';
 
-/** Version of the file; another one is refused. */
-export const CLUSTER_FILE_VERSION = 1;
+/** Version 2 has added the labels of invites. A later one is refused. */
+export const CLUSTER_FILE_VERSION = 2;
 
 // One for every member that there ever was; more than a cluster of homes will need.
 const RECORDS_MAX = 8192;
@@ -27,7 +27,7 @@ const peer = z.string().min(1).max(64);
 const role = z.enum(['coordinator', 'worker', 'guest']);
 
 export const clusterFile = z.strictObject({
-  version: z.literal(CLUSTER_FILE_VERSION),
+  version: z.literal([1, CLUSTER_FILE_VERSION]),
   cluster: peer,
   networkKeys: z
     .array(z.strictObject({ epoch: time, key: hexBytes(32) }))
@@ -46,6 +46,7 @@ export const clusterFile = z.strictObject({
         epoch: time,
         spentBy: z.array(peer).max(1000),
         boundTo: peer.optional(),
+        label: z.string().max(256).optional(),
       }),
     )
     .max(INVITES_MAX),

@@ -81,6 +81,8 @@ export interface ClusterView {
   readonly fingerprint: string;
   /** Fingerprint of the cluster owner, which names the cluster. */
   readonly cluster?: string;
+  /** The cluster owner's id. */
+  readonly owner?: PeerId;
   /** The epoch of the network key, which counts the removals. */
   readonly epoch?: number;
   readonly listens: readonly string[];
@@ -125,6 +127,8 @@ export interface Checkup {
 
 export interface InviteView {
   readonly id: string;
+  /** Whom it is for, in the words of the user who has made it. */
+  readonly label?: string | undefined;
   readonly role: MemberRole;
   readonly uses: number;
   readonly usesLeft: number;

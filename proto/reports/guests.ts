@@ -45,6 +45,7 @@ export interface GuestView {
 /** The guests that came with one invite. */
 export interface GuestsView {
   readonly invite: string;
+  readonly label?: string | undefined;
   readonly machines: readonly GuestView[];
   /** Why they were banned. */
   readonly out?: GuestLedgerFile[string]['out'];

@@ -1,10 +1,11 @@
 /**
- * The requests of the local API by which machines are limited, paused and cleaned.
+ * The requests of the local API by which machines are limited, paused, cleaned and upgraded.
  *
  *   GET  /v1/limits   LimitsView
  *   POST /v1/limits   LimitOptions ──▶ LimitsView
  *   POST /v1/pause    PauseRequest ──▶ PauseView
  *   POST /v1/clean    as in held-data.ts
+ *   POST /v1/upgrade  ──▶ Upgraded
  *   POST /v1/resume   PauseRequest, without seconds ──▶ PauseView
  */
 
@@ -14,6 +15,8 @@ import type { CleanReport, CleanRequest } from './held-data.ts';
 
 /** The exit code of a daemon that asks its `up` or `join` to start it again. It is EX_TEMPFAIL. */
 export const RESTART_EXIT_CODE = 75;
+/** The same after an upgrade, which the command needs too. Commands of earlier versions wait for this number. */
+export const UPGRADED_EXIT_CODE = 76;
 
 // A longer pause can be one without an end.
 const PAUSE_SECONDS_MAX = 366 * 86_400;
@@ -39,12 +42,22 @@ export interface LimitsView extends PauseView {
   readonly restarts?: boolean;
 }
 
+export interface Upgraded {
+  /** Versions; they are the same if there was nothing to install. */
+  readonly from: string;
+  readonly to: string;
+  /** Whether a daemon of the new version takes this one's place. */
+  readonly restarts: boolean;
+}
+
 /** Every method may throw a FaultError. */
 export interface LocalUpkeep {
   limits(): LimitsView;
   changeLimits(change: LimitOptions): Promise<LimitsView>;
   /** Deletes what runs have left behind, or only lists it. */
   clean(request: CleanRequest): Promise<CleanReport>;
+  /** Installs the version of the cluster owner. */
+  upgrade(): Promise<Upgraded>;
   pause(request: PauseRequest): Promise<PauseView>;
   resume(request: Pick<PauseRequest, 'machine'>): Promise<PauseView>;
 }

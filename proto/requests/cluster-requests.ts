@@ -12,12 +12,16 @@ const TTL_SECONDS_MAX = 10 * 366 * 86_400;
 // Addresses of a coordinator from the user; a few ways to one machine.
 const at = z.array(text).max(4).optional();
 
+export const INVITE_LABEL: RegExp = /^(?! )[^\p{C}\p{Zl}\p{Zp}]{1,64}$/u;
+
 export const inviteRequest = z.strictObject({
   uses: z.number().int().min(1).max(1000),
   ttlSeconds: z.number().int().min(1).max(TTL_SECONDS_MAX),
   role: z.enum(['worker', 'coordinator', 'guest']),
   /** The model that guests are to help with, which must be public. */
   model: text.optional(),
+  /** Whom it is for. */
+  label: z.string().regex(INVITE_LABEL).optional(),
   /** More addresses of this machine, for joiners. */
   announce: at,
 });
@@ -25,7 +29,7 @@ export const joinRequest = z.strictObject({ token: z.string().max(TOKEN_CHARACTE
 export const resumeRequest = z.strictObject({ at });
 /** With the words of another machine, the two find each other over the internet. */
 export const nearbyRequest = z.strictObject({ words: z.string().max(256).optional() });
-/** Name, fingerprint, or the id of an invite. */
+/** Name, fingerprint, or the id or label of an invite. */
 export const whichRequest = z.strictObject({ which: text });
 
 export const agreeRequest = z.strictObject({

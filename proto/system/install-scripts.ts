@@ -9,6 +9,10 @@ export type InstallScript = (typeof INSTALL_SCRIPTS)[number];
 /** The folder of the unfilled scripts, in a checkout and in a package. */
 export const INSTALL_SCRIPTS_FOLDER = 'cli/installer';
 
+/** In the installer's folder: the file that starts the current version, and the folder of all versions. */
+export const ENTRY_NAME = 'quantd.cjs';
+export const VERSIONS_FOLDER = 'versions';
+
 export interface PackageSource {
   /** The file that a script looks for in its own folder. */
   readonly name: string;

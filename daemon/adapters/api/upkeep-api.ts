@@ -16,6 +16,7 @@ export function upkeepRoutes(upkeep: LocalUpkeep): Hono {
   app.post('/clean', async (context) => {
     return context.json(await upkeep.clean(await parseBody(cleanRequest, context)));
   });
+  app.post('/upgrade', async (context) => context.json(await upkeep.upgrade()));
   app.post('/pause', async (context) => {
     return context.json(await upkeep.pause(await parseBody(pauseRequest, context)));
   });

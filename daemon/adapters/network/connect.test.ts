@@ -310,7 +310,7 @@ describe('incompatible builds', () => {
     [
       'version',
       { version: '0.2.0', commit: '3ed4e69' },
-      'it runs quantd 0.2.0 (3ed4e69), this is 0.1.0; upgrade this machine: quantd up --lan on the newer one prints the line that installs it; in a checkout: git fetch && git checkout 3ed4e69 && npm run setup',
+      'it runs quantd 0.2.0 (3ed4e69), this is 0.1.0; upgrade this machine: quantd upgrade on a member, or quantd up --lan on the newer one prints the line that installs it; in a checkout: git fetch && git checkout 3ed4e69 && npm run setup',
     ],
     ['contract', { contract: 'det-2' }, 'its numerics contract is det-2, ours is det-1'],
     [

@@ -10,6 +10,7 @@
 import type { Connection, Libp2p, Stream } from '@libp2p/interface';
 import { peerIdFromString } from '@libp2p/peer-id';
 import { whyOtherKernels, whyOtherVersion } from '../../../proto/build.ts';
+import { PACKAGE_PROTOCOL } from '../../../proto/peer/package-request.ts';
 import type { Hello, PeerId, PeerMessage, SumsHeld } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, LinkSpeed, Log, NetworkListener } from '../../ports/index.ts';
 import { Liveness } from '../../util/liveness.ts';
@@ -279,7 +280,17 @@ export class ControlLinks {
   #closeSoon(connection: Connection, why: string): void {
     if (this.#closing.has(connection)) return;
     this.#closing.add(connection);
-    setTimeout(() => connection.abort(new Error(why)), REFUSAL_MS).unref();
+    const timer = setTimeout(() => {
+      if (this.#isUpgrading(connection)) timer.refresh();
+      else connection.abort(new Error(why));
+    }, REFUSAL_MS).unref();
+  }
+
+  /** A member that is refused for its version may still download the package of ours. */
+  #isUpgrading({ remotePeer, streams, status }: Connection): boolean {
+    const role = this.#options.gate.roleOf(remotePeer.toString());
+    if (role === undefined || role === 'guest' || status !== 'open') return false;
+    return streams.some(({ protocol }) => protocol === PACKAGE_PROTOCOL);
   }
 
   #disconnect(peer: PeerId): void {
@@ -318,6 +329,7 @@ export class ControlLinks {
 
   /** Closes connections that nobody needs, and opens missing links. */
   #look(connection: Connection): void {
+    if (this.#closing.has(connection) && this.#isUpgrading(connection)) return;
     const { gate } = this.#options;
     const peer = connection.remotePeer.toString();
     const age = Date.now() - connection.timeline.open;

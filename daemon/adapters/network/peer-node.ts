@@ -187,7 +187,7 @@ export class PeerNode {
   }
 
   /**
-   * Sends one request and resolves with the answer, at most 64 KiB each; dials if necessary. The
+   * Sends one request and resolves with the answer, at most 64 KiB each apart from a package; dials if necessary. The
    * connection proves that the answer is from `target.peer`.
    * @throws FaultError if the peer cannot be reached, or does not answer
    */

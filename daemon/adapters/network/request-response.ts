@@ -10,6 +10,7 @@ import type { Connection, Libp2p, Stream } from '@libp2p/interface';
 import { decode, encode } from 'it-length-prefixed';
 import { pipe } from 'it-pipe';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
+import { PACKAGE_BYTES_MAX, PACKAGE_PROTOCOL } from '../../../proto/peer/package-request.ts';
 import { FRAME_BYTES_MAX } from '../../../proto/peer/peer-codec.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
@@ -21,8 +22,8 @@ import { networkFaults } from './faults.ts';
 import type { Access, AskTarget } from './node-options.ts';
 import type { RaceDial } from './race-dial.ts';
 
-/** A frame, its length, and bytes that may arrive in the same packet. */
-const UNREAD_BYTES_MAX: number = 2 * FRAME_BYTES_MAX;
+const answerBytesMax = (protocol: string): number =>
+  protocol === PACKAGE_PROTOCOL ? PACKAGE_BYTES_MAX : FRAME_BYTES_MAX;
 
 /** The client must send its request and read the answer within this time. */
 const REQUEST_MS_MAX = 10_000;
@@ -70,10 +71,10 @@ export class RequestResponse {
       try {
         if (!this.#gate.mayUse(from, access))
           throw new Error('that peer may not send this request');
-        const request = await oneFrame(stream);
+        const request = await oneFrame(stream, FRAME_BYTES_MAX);
         clearTimeout(timer);
         const answer = await answerer(from, request);
-        assert(answer.length <= FRAME_BYTES_MAX, 'an answer fits a frame');
+        assert(answer.length <= answerBytesMax(protocol), 'an answer fits a frame');
         await say(stream, answer);
       } catch (error) {
         clearTimeout(timer);
@@ -116,7 +117,7 @@ export class RequestResponse {
       stream = await connection.newStream(protocol, { signal });
       signal.throwIfAborted();
       await say(stream, request);
-      return await oneFrame(stream);
+      return await oneFrame(stream, answerBytesMax(protocol));
     } catch (cause) {
       const key = connection.remotePeer.toString();
       throw new FaultError(networkFaults.noAnswer, { key, why: reasonOf(cause) }, { cause });
@@ -144,15 +145,16 @@ async function say(stream: Stream, frame: Uint8Array): Promise<void> {
 }
 
 /** Reads the first frame, and nothing after it. */
-async function oneFrame(stream: Stream): Promise<Uint8Array> {
+async function oneFrame(stream: Stream, bytesMax: number): Promise<Uint8Array> {
   return pipe(
-    received(stream, UNREAD_BYTES_MAX),
-    (source) => decode(source, { maxDataLength: FRAME_BYTES_MAX }),
+    // A frame, its length, and bytes that may arrive in the same packet.
+    received(stream, 2 * bytesMax),
+    (source) => decode(source, { maxDataLength: bytesMax }),
     firstOf,
   );
 }
 
 async function firstOf(frames: AsyncIterable<Chunk>): Promise<Uint8Array> {
-  for await (const frame of frames) return Uint8Array.from(frame.subarray());
+  for await (const frame of frames) return new Uint8Array(frame.subarray());
   throw new Error('no message was received');
 }

@@ -30,6 +30,8 @@ export interface Invite {
   readonly spentBy: readonly PeerId[];
   /** The only peer that may use it, after an approval. */
   readonly boundTo?: PeerId;
+  /** Whom it is for; only the cluster owner's user sees it. */
+  readonly label?: string | undefined;
 }
 
 type InviteState = 'open' | 'spent' | 'expired' | 'revoked' | 'outdated';

@@ -56,6 +56,7 @@ interface InviteOptions {
   /** Addresses at which joiners reach this machine. */
   readonly addresses: readonly string[];
   readonly boundTo?: PeerId;
+  readonly label?: string | undefined;
 }
 
 export interface Departed {
@@ -108,6 +109,7 @@ export class Admission {
       epoch,
       spentBy: [],
       boundTo: options.boundTo,
+      label: options.label,
     };
     await this.#change((held) => {
       const context = this.#membership.inviteContext();
@@ -262,7 +264,9 @@ export class Admission {
         ({ peer, name }) => [peer, name].includes(text) || fingerprintOf(peer, sha256) === text,
       );
     const isId = /^[0-9a-f]{4,16}$/.test(text);
-    const invites = state.invites.filter(({ id }) => isId && id.startsWith(text));
+    const invites = state.invites.filter(
+      ({ id, label }) => (isId && id.startsWith(text)) || (members.length === 0 && label === text),
+    );
     if (members.length + invites.length > 1) {
       throw new FaultError(clusterFaults.ambiguousName, { why: text });
     }
