@@ -41,6 +41,7 @@ import { dataOption, jsonOption, withShared } from './options/shared-options.ts'
 import { listMemoryWarnings } from './options/size-options.ts';
 import { sourceFields, withHubOptions } from './options/source-options.ts';
 import { programName } from './program-name.ts';
+import { CMD_LINE_VARIABLE, checkCmdLine } from './system/powershell-arguments.ts';
 import { system } from './system/system.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderInspect } from './views/inspect-view.ts';
@@ -136,6 +137,9 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 // Progress and notices have nowhere to go, and the run continues.
 process.stderr.on('error', () => undefined);
 try {
+  checkCmdLine(process.env[CMD_LINE_VARIABLE]);
+  // The commands that this one starts must not take the line for theirs.
+  delete process.env[CMD_LINE_VARIABLE];
   await program.parseAsync(process.argv.map(system.repairArgument));
 } catch (error) {
   process.exitCode = report(error);

@@ -60,6 +60,12 @@ jobs:
           sh build/dist/install.sh
           ~/.local/bin/quantd --version
           sh ~/.local/lib/quantd/install.sh --uninstall
+      - name: Install and uninstall with install.sh, on a machine without Node
+        if: runner.os != 'Windows'
+        run: |
+          export PATH=/usr/bin:/bin:/usr/sbin:/sbin
+          sh build/dist/install.sh | grep 'its own Node'
+          sh ~/.local/lib/quantd/install.sh --uninstall
       - name: Install and uninstall with install.ps1, in Windows PowerShell 5.1
         if: runner.os == 'Windows'
         shell: powershell
@@ -67,4 +73,5 @@ jobs:
           build/dist/install.ps1
           quantd --version
           if ($LASTEXITCODE) { exit $LASTEXITCODE }
+          if ((quantd runs --json --data '^x') -notmatch 'taken the \^') { exit 1 }
           & "$env:LOCALAPPDATA/Programs/quantd/install.ps1" -Uninstall

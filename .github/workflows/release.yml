@@ -29,5 +29,11 @@ jobs:
           name: package
       # This fails if the tag is not the package's version.
       - run: sha256sum "quantd-${TAG#v}.tgz" install.sh install.ps1 > SHA256SUMS
-      - run: gh release view "$TAG" || gh release create "$TAG" --verify-tag --notes 'See CHANGELOG.md.'
-      - run: gh release upload "$TAG" "quantd-${TAG#v}.tgz" install.sh install.ps1 SHA256SUMS
+      # An immutable release takes no files once it is published, so it is created with them.
+      - run: |
+          files=("quantd-${TAG#v}.tgz" install.sh install.ps1 SHA256SUMS)
+          if gh release view "$TAG"; then
+            gh release upload "$TAG" "${files[@]}" --clobber
+          else
+            gh release create "$TAG" "${files[@]}" --verify-tag --notes 'See CHANGELOG.md.'
+          fi

@@ -273,9 +273,14 @@ export function bundledDaemon(): string {
  */
 const HEAP_OPTIONS = ['--heap-growing-percent=200'];
 
+/** Node's HTTP client otherwise reserves 10 GB of addresses, and crashes under `ulimit -v`. Node 22.0 lacks the option. */
+const WASM_OPTIONS = ['--disable-wasm-trap-handler'].filter((option) =>
+  process.allowedNodeEnvironmentFlags.has(option),
+);
+
 async function nodeArgs(script: string, notify: Notify): Promise<string[]> {
   const addon = await provideKernels(dirname(script), cacheDirectory, notify);
-  return [...HEAP_OPTIONS, script, '--addon', addon];
+  return [...HEAP_OPTIONS, ...WASM_OPTIONS, script, '--addon', addon];
 }
 
 /** The daemon has its own process group: the command gets Ctrl-C, and tells the daemon what to do. */

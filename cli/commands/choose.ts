@@ -65,7 +65,8 @@ export function addChooseCommand(program: Command): void {
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
     const choice = withCommands(report, computer, {
       program: options.json ? 'quantd' : programName(),
-      model: [source, ...sourceArguments(options)].map(shellWord),
+      // A name that starts with a dash would be read as an option.
+      model: [source.replace(/^-/, './-'), ...sourceArguments(options)].map(shellWord),
       context: options.fitsCtx,
     });
     if (options.json) printJson({ type: 'choice', ...choice });

@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { commandText, MARK } from './launchers.ts';
+import { MARK, nodeLine } from './launchers.ts';
 import { isWindows, type Layout } from './layout.ts';
 import { listMenuFiles, macApp } from './menu-entry.ts';
 import { OwnFiles, sha256Of } from './own-files.ts';
@@ -73,7 +73,8 @@ function findVersions({ script, tarball, versions, supervisor }: Layout): Entry[
 
 function findNode(layout: Layout): Entry[] {
   const { command, ownNode } = layout;
-  if (read(command) !== commandText(layout, ownNode)) return [];
+  // The lines around it differ between versions.
+  if (!isMarked(command) || !read(command)?.includes(nodeLine(layout, ownNode))) return [];
   const paths = [ownNode, `${ownNode}.old`, join(dirname(ownNode), 'LICENSE')];
   return [toFolder(dirname(ownNode)), ...paths.filter(isPlainFile).map(toFile)];
 }

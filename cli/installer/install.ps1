@@ -135,14 +135,30 @@
     }
   }
 
+  # Returns the folder that has the checksums of the newest Node of its line.
+  function Save-Checksums($Mirror, $Path) {
+    $release = "$Mirror/latest-v$nodeLine.x"
+    try {
+      Save-Download "$release/SHASUMS256.txt" $Path
+    } catch {
+      # Some mirrors have only the folders of single versions, and their list.
+      $failure = $_
+      try { Save-Download "$Mirror/index.tab" $Path } catch { throw $failure }
+      if ([IO.File]::ReadAllText($Path) -notmatch "(?m)^(v$nodeLine\.[0-9.]+)\s") { throw $failure }
+      $release = "$Mirror/$($Matches[1])"
+      Save-Download "$release/SHASUMS256.txt" $Path
+    }
+    $release
+  }
+
   function Save-Node {
     if (![Environment]::Is64BitOperatingSystem) { throw 'quantd needs a 64-bit version of Windows.' }
     $mirror = if ($env:QUANTD_NODE_MIRROR) { $env:QUANTD_NODE_MIRROR } else { 'https://nodejs.org/dist' }
-    $release = "$($mirror.TrimEnd('/'))/latest-v$nodeLine.x"
+    $mirror = $mirror.TrimEnd('/')
     Write-Host "This machine has no Node $nodeMin or newer for x64, so quantd gets its own."
     $checksums = Join-Path $temporary 'SHASUMS256.txt'
     try {
-      Save-Download "$release/SHASUMS256.txt" $checksums
+      $release = Save-Checksums $mirror $checksums
     } catch {
       throw "$($_.Exception.Message) Check the connection, or set QUANTD_NODE_MIRROR to a mirror of Node."
     }
@@ -150,6 +166,8 @@
       throw "$release lists no Node for win-x64. Install Node 22 or newer in another way, and try again."
     }
     $digest, $build = $Matches[1], $Matches[2]
+    # A cached list of the latest release may name one that has just been replaced there.
+    $release = "$mirror/$($build.Split('-')[1])"
     $archive = Join-Path $temporary "$build.zip"
     Save-Download "$release/$build.zip" $archive
     if (!(Test-Checksum $archive $digest)) {

@@ -48,10 +48,25 @@ is_older() {
   [ "${1%%.*}" -lt "${2%%.*}" ]
 }
 
+# Checks a folder, or the one in which it would be created.
+require_writable() {
+  place=$1
+  while [ ! -d "$place" ]; do place=${place%/*}; done
+  [ ! -w "$place" ] || return 0
+  # shellcheck disable=SC2012 # Only ls names an owner on both Linux and macOS.
+  owner=$(ls -ld "$place/." 2>/dev/null | sed 's/^[^ ]*  *[^ ]*  *\([^ ]*\).*/\1/')
+  user=$(id -un 2>/dev/null) || user=$owner
+  [ "$owner" = "$user" ] ||
+    fail "cannot write to $place, because it belongs to $owner. An earlier sudo may have created it." \
+      "To make it yours, run: sudo chown -R $user \"$place\""
+  fail "cannot write to $place. The folder or its disk is read-only."
+}
+
 # The temporary folder is beside the program, because /tmp may be small or forbid running programs.
 # The receipt lets a later installer remove it if this script is killed (see receipts.ts).
 make_temporary_folder() {
   [ -z "$temporary" ] || return 0
+  require_writable "$folder"
   {
     mkdir -p "$folder" && receipt=$(mktemp "$folder/receipt-XXXXXXXXXXXX") &&
       name=script-${receipt##*-} &&
@@ -85,8 +100,12 @@ download() {
   if has curl; then
     if [ -t 2 ]; then progress=--progress-bar; else progress=--silent; fi
     case $1 in https:*) redirects=https ;; *) redirects=http,https ;; esac
-    curl --fail --globoff --location --proto-redir "=$redirects" "$progress" --show-error \
-      --connect-timeout 30 --speed-time 60 --speed-limit 1 --output "$2" "$1"
+    # A curl from a snap may not write below ~/.local, so it writes to a pipe. The file passes on its failure.
+    rm -f "$2.failed"
+    {
+      curl --fail --globoff --location --proto-redir "=$redirects" "$progress" --show-error \
+        --connect-timeout 30 --speed-time 60 --speed-limit 1 "$1" || : >"$2.failed"
+    } | cat >"$2" && [ ! -e "$2.failed" ]
   elif has wget; then
     # Some builds of BusyBox crash if their wget is given a timeout.
     wget -q -O "$2" "$1"
@@ -186,20 +205,34 @@ choose_node_line() {
   fi
 }
 
+# Sets $release to the folder that has the checksums of the newest Node of its line.
+download_checksums() {
+  release=$mirror/latest-v$node_line.x
+  download "$release/SHASUMS256.txt" "$temporary/SHASUMS256.txt" && return
+  # Some mirrors have only the folders of single versions, and their list.
+  download "$mirror/index.tab" "$temporary/index.tab" &&
+    newest=$(sed -n "/^v$node_line\./{s/[^v0-9.].*//p;q;}" "$temporary/index.tab") &&
+    [ -n "$newest" ] && release=$mirror/$newest &&
+    download "$release/SHASUMS256.txt" "$temporary/SHASUMS256.txt" && return
+  fail "cannot download $release/SHASUMS256.txt." \
+    "Check the connection, or set QUANTD_NODE_MIRROR to a mirror of Node."
+}
+
 download_node() {
   choose_node_line
   make_temporary_folder
   require_megabytes 300
   mirror=${QUANTD_NODE_MIRROR:-https://nodejs.org/dist}
-  release=${mirror%/}/latest-v$node_line.x
+  mirror=${mirror%/}
   echo "This machine has no Node $node_min or newer for $architecture, so quantd gets its own."
-  download "$release/SHASUMS256.txt" "$temporary/SHASUMS256.txt" ||
-    fail "cannot download $release/SHASUMS256.txt." \
-      "Check the connection, or set QUANTD_NODE_MIRROR to a mirror of Node."
+  download_checksums
   pattern="^[0-9a-f]{64}  node-v[0-9.]+-$system-$architecture\.tar\.gz\$"
   entry=$(grep -E "$pattern" "$temporary/SHASUMS256.txt") ||
     fail "$release lists no Node for $system-$architecture. $advice"
   archive=${entry##* }
+  # A cached list of the latest release may name one that has just been replaced there.
+  release=${archive#node-}
+  release=$mirror/${release%%-*}
   echo "Downloading $release/$archive"
   download "$release/$archive" "$temporary/$archive" || fail_download "$release/$archive"
   has_checksum "$temporary/$archive" "${entry%% *}" ||
@@ -209,6 +242,9 @@ download_node() {
     mv "$build/bin/node" "$build/LICENSE" . && rm "$archive") ||
     fail "cannot unpack $archive. The disk may be full."
   node=$temporary/node
+  [ -x "$node" ] ||
+    fail "the disk of $folder is mounted with noexec, which forbids running programs." \
+      "Ask its administrator to allow that, or run quantd in Docker."
   reason=$("$node" --version 2>&1 </dev/null) ||
     fail "Node's official build does not run on this machine: $reason. $advice"
 }
@@ -236,6 +272,7 @@ fetch_installer() {
 }
 
 install_quantd() {
+  require_writable "$HOME/.local/bin"
   fetch_installer
   provide_node
   "$node" "$installer" install "$folder" "$package" </dev/null

@@ -1,7 +1,7 @@
 /**
  * Installs or upgrades quantd for this user.
  *
- *   tarball ──▶ a new folder, tested ──▶ the switch ──▶ service, old files, PATH, menu
+ *   tarball ──▶ a new folder, tested ──▶ the switch, tested ──▶ service, old files, PATH, menu
  *
  * Nothing that the user has changes before the switch, and nothing after it can undo the installation.
  */
@@ -15,7 +15,7 @@ import { rename } from '../system/files.ts';
 import { openOwnFiles } from './adopt.ts';
 import { findService, stopWaitingDaemon, upgradeService } from './daemons.ts';
 import { isInUse, listCommands } from './in-use.ts';
-import { commandText, entryText, installCommand } from './launchers.ts';
+import { commandText, entryText, installCommand, lastingPath } from './launchers.ts';
 import { isWindows, type Layout, SCRIPT_NAME } from './layout.ts';
 import { addMenuEntry } from './menu-entry.ts';
 import {
@@ -27,8 +27,8 @@ import {
 } from './other-installations.ts';
 import { type OwnFiles, sha256Of } from './own-files.ts';
 import { randomName } from './receipts.ts';
-import { addToProfiles } from './shell-profiles.ts';
-import { decompress, listPackage, unpack } from './unpack.ts';
+import { extendPath } from './shell-profiles.ts';
+import { checkCommand, decompress, listPackage, unpack } from './unpack.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -54,7 +54,8 @@ export async function install(layout: Layout, tarball: string): Promise<void> {
 export async function upgrade(layout: Layout, tarball: string): Promise<void> {
   const files = await openOwnFiles(layout);
   try {
-    const { home } = await switchTo(files, layout, readFileSync(tarball));
+    const { home, version } = await switchTo(files, layout, readFileSync(tarball));
+    checkCommand(layout.command, version);
     await attempt('remove earlier versions', async () => {
       await files.removeScratch();
       for (const folder of files.listIn(layout.versions))
@@ -69,6 +70,7 @@ export async function upgrade(layout: Layout, tarball: string): Promise<void> {
 async function installPackage(files: OwnFiles, layout: Layout, tarball: Buffer): Promise<void> {
   const byNpm = findNpmInstallations(layout);
   const installed = await switchTo(files, layout, tarball);
+  checkCommand(layout.command, installed.version);
   const whose = installed.node === layout.ownNode ? 'its own Node' : 'Node';
   printVerbatim([
     `Installed quantd ${installed.version} as ${layout.command}, with ${whose} ${process.versions.node}.`,
@@ -79,7 +81,7 @@ async function installPackage(files: OwnFiles, layout: Layout, tarball: Buffer):
   );
   await attempt('search PATH', () => listHidingWarnings(layout));
   if (!isWindows) {
-    await attempt('change PATH', () => extendPath(files, layout));
+    await attempt('change PATH', () => (isInPath(layout) ? [] : extendPath(files)));
     await attempt('add a menu entry', () => addMenuEntry(files, layout.command));
   }
   printVerbatim([
@@ -129,7 +131,7 @@ async function switchTo(files: OwnFiles, layout: Layout, tarball: Buffer): Promi
 /** Keeps the Node that the script has downloaded into its temporary folder. @returns the Node to use */
 function stageNode(files: OwnFiles, { folder, ownNode }: Layout): string {
   const from = dirname(process.execPath);
-  if (!isSameFolder(dirname(from), folder)) return process.execPath;
+  if (!isSameFolder(dirname(from), folder)) return lastingPath(process.execPath);
   if (basename(from) !== basename(dirname(ownNode))) {
     files.stage(join(dirname(ownNode), 'LICENSE'), readFileSync(join(from, 'LICENSE')));
     files.stage(ownNode, readFileSync(process.execPath), 0o755);
@@ -174,16 +176,4 @@ async function replaceEarlier(
     if (!isInUse(folder)) await files.remove(folder);
   }
   return lines;
-}
-
-function extendPath(files: OwnFiles, layout: Layout): string[] {
-  if (isInPath(layout)) return [];
-  const command = 'export PATH="$HOME/.local/bin:$PATH"';
-  const profiles = process.env['QUANTD_NO_MODIFY_PATH'] ? [] : addToProfiles(files);
-  if (profiles.length === 0) return [`~/.local/bin is not in your PATH. Add it with: ${command}`];
-  const names = profiles.map((path) => basename(path)).join(', ');
-  return [
-    `New terminals will find quantd (see ${names}). If this one does not, run:`,
-    `  ${command}`,
-  ];
 }

@@ -1,8 +1,10 @@
 /** Generates the small files that start an installed quantd: the command, and the entry file behind it. */
 
+import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { posixWord, shellWord } from '../../proto/encoding/escape.ts';
 import { ENTRY_NAME } from '../../proto/system/install-scripts.ts';
+import { CMD_LINE_VARIABLE } from '../system/powershell-arguments.ts';
 import { isWindows, type Layout } from './layout.ts';
 
 export const MARK = "Written by quantd's installer";
@@ -26,9 +28,20 @@ import(${JSON.stringify(`./versions/${versionFolder}/cli/quantd`)});
 `;
 }
 
+/** Homebrew's path of Node has the version, which `brew upgrade` removes. Its link in `opt` stays, also for the Finder. */
+export function lastingPath(node: string): string {
+  const link = node.replace(/\/Cellar\/([^/]+)\/[^/]+\/bin\/node$/, '/opt/$1/bin/node');
+  return existsSync(link) ? link : node;
+}
+
 /** A version manager may remove `node` later. The command then tries the one in PATH. */
 export function commandText(layout: Layout, node: string): string {
   return isWindows ? batchCommand(layout, node) : shellCommand(layout, node);
+}
+
+/** The line of the command that names its Node. */
+export function nodeLine(layout: Layout, node: string): string {
+  return isWindows ? `set "quantd_node=${batchPath(layout, node)}"` : `node=${posixWord(node)}`;
 }
 
 const NO_NODE = 'error: the Node that quantd used is gone. To get another, run:';
@@ -36,7 +49,7 @@ const NO_NODE = 'error: the Node that quantd used is gone. To get another, run:'
 function shellCommand(layout: Layout, node: string): string {
   return `#!/bin/sh
 # ${MARK}.
-node=${posixWord(node)}
+${nodeLine(layout, node)}
 if [ ! -x "$node" ] && ! node=$(command -v node); then
   printf '%s\\n' ${posixWord(`${NO_NODE} ${installCommand(layout)}`)} >&2
   exit 3
@@ -53,13 +66,16 @@ function batchCommand(layout: Layout, node: string): string {
   return [
     '@echo off',
     `rem ${MARK}.`,
-    'setlocal',
+    // Only delayed expansion copies the line without parsing it, and it would remove each ! from the arguments.
+    'setlocal EnableDelayedExpansion',
+    `set "${CMD_LINE_VARIABLE}=!cmdcmdline!"`,
+    'setlocal DisableDelayedExpansion',
     'goto find',
     ':run',
     `"%quantd_node%" "%~dp0..\\${ENTRY_NAME}" %*`,
     'exit /b %errorlevel%',
     ':find',
-    `set "quantd_node=${batchPath(layout, node)}"`,
+    nodeLine(layout, node),
     'if not exist "%quantd_node%" for %%n in (node.exe) do set "quantd_node=%%~$PATH:n"',
     'if exist "%quantd_node%" goto run',
     `echo ${NO_NODE} powershell -ExecutionPolicy Bypass -File "%~dp0..\\install.ps1" 1>&2`,

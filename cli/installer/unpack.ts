@@ -1,8 +1,8 @@
 /** Unpacks a package, and checks that it can run on this machine. */
 
-import { spawnSync } from 'node:child_process';
+import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { extract, list } from 'tar';
@@ -58,6 +58,7 @@ export function unpack(archive: Buffer, into: string): Unpacked {
       `quantd ${version} needs Node ${nodeMin}. Use the install script of that version.`,
     );
   }
+  checkExecutable(into);
   checkKernels(into);
   const failure = whyNodeFails(join(into, 'cli', 'quantd'), '--version');
   if (failure !== undefined) throw new Error(`quantd ${version} does not start: ${failure}`);
@@ -71,6 +72,32 @@ export function decompress(bytes: Buffer): Buffer {
   } catch (error) {
     throw new Error(`the package is damaged (${reasonOf(error)}). Download it again.`);
   }
+}
+
+/** On such a disk the kernels would not load, and a compiler would not help. */
+function checkExecutable(home: string): void {
+  const launcher = join(home, 'cli', 'quantd');
+  if (isWindows || (statSync(launcher).mode & constants.S_IXUSR) === 0) return;
+  try {
+    accessSync(launcher, constants.X_OK);
+  } catch {
+    throw new Error(
+      `the disk of ${dirname(dirname(home))} is mounted with noexec, which forbids running programs. Ask its administrator to allow that, or run quantd in Docker.`,
+    );
+  }
+}
+
+/** Runs the command as its user will. @throws Error unless it answers with this version */
+export function checkCommand(command: string, version: string): void {
+  const options = { encoding: 'utf8', windowsHide: true } as const;
+  const result = isWindows
+    ? spawnSync(`"${command}" --version`, { ...options, shell: true })
+    : spawnSync(command, ['--version'], options);
+  const failure =
+    whyFailed(result) ??
+    (result.stdout.includes(version) ? undefined : `it prints ${result.stdout.trim()}`);
+  if (failure !== undefined)
+    throw new Error(`quantd ${version} was installed, but ${command} does not start: ${failure}`);
 }
 
 function checkKernels(home: string): void {
@@ -100,7 +127,15 @@ function hasCompiler(): boolean {
 }
 
 function whyNodeFails(...args: string[]): string | undefined {
-  const { status, signal, stderr, error } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  return whyFailed(spawnSync(process.execPath, args, { encoding: 'utf8' }));
+}
+
+function whyFailed({
+  status,
+  signal,
+  stderr,
+  error,
+}: SpawnSyncReturns<string>): string | undefined {
   if (status === 0) return undefined;
   return error?.message ?? (stderr.trim().replace(/\s+/g, ' ') || `exit with ${signal ?? status}`);
 }

@@ -17,3 +17,23 @@ export function repairArgument(argument: string): string {
     hint: 'remove the backslash at the end of that path',
   });
 }
+
+/** The installer's quantd.cmd puts the command line of its cmd there, as it was before cmd parsed it. */
+export const CMD_LINE_VARIABLE = 'QUANTD_CMD_LINE';
+
+// This is how Windows starts a batch file for a program that is not a shell of its own kind, such as PowerShell.
+const BATCH_CALL = /^(?:"[^"]*"|\S+) \/c +"{0,2}[^"]*?quantd\.cmd"? (.*)$/is;
+
+/**
+ * PowerShell quotes only arguments with spaces, so cmd takes the others' special characters for its own.
+ * @throws FaultError if cmd has changed the arguments
+ */
+export function checkCmdLine(line = ''): void {
+  const unquoted = BATCH_CALL.exec(line)?.[1]?.replace(/"[^"]*"/g, '');
+  const [character] = /[\^|&<>]/.exec(unquoted ?? '') ?? [];
+  if (character === undefined) return;
+  throw new FaultError(commandFaults.badUsage, {
+    why: `Windows has taken the ${character} out of an argument`,
+    hint: `in PowerShell, put that argument in both kinds of quotes, as in '"^blk.(1|2).=Q8_0"', or use --tensor-type-file`,
+  });
+}

@@ -32,22 +32,14 @@ async function runsOn(machine: { data: string }): Promise<ListedRun[]> {
 test('--keep-going queues the good models, runs shows the results, and retry resumes the failed run', async () => {
   const nas = await lab.up('nas');
   for (const name of ['one', 'two']) cpSync(SOURCE, at(name), { recursive: true });
-  const options = [
-    '--type',
-    'Q8_0',
-    '--score-chunks',
-    '1',
-    '--out',
-    at('out'),
-    '--yes',
-  ];
+  const options = ['--type', 'Q8_0', '--score-chunks', '1', '--out', at('out'), '--yes'];
   const release = ['release', at('one'), at('mistyped'), at('two'), ...options, '--detach'];
   expect((await runQuantd(release, nas)).code).toBe(2);
   expect(await runsOn(nas)).toEqual([]);
   await typeOn(nas, 'pause');
   const queued = await runQuantd([...release, '--keep-going'], nas);
   expect([queued.code, queued.stderr]).toEqual([
-    2,
+    4,
     expect.stringContaining(`skipping ${at('mistyped')}`),
   ]);
 

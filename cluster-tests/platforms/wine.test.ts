@@ -270,7 +270,8 @@ describe.skipIf(programs === undefined)('under Wine', () => {
     wine.killPrograms();
     // A newer release appears on the mirror, with a checksum that is not its own.
     const release = join(wine.mirror, 'latest-v24.x');
-    writeFileSync(join(release, 'node-v24.1.0-win-x64.zip'), 'damaged');
+    mkdirSync(join(wine.mirror, 'v24.1.0'));
+    writeFileSync(join(wine.mirror, 'v24.1.0', 'node-v24.1.0-win-x64.zip'), 'damaged');
     writeFileSync(join(release, 'SHASUMS256.txt'), `${'0'.repeat(64)}  node-v24.1.0-win-x64.zip\n`);
     const uninstall = `& "$PSHOME\\pwsh" -NoProfile -File "$env:LOCALAPPDATA\\Programs\\quantd\\install.ps1" -Uninstall`;
     const last = await wine.paste(`${uninstall}; & ${install}; ${SHOW_PATH}`, 'Bypass').finish();

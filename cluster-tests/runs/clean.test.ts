@@ -160,7 +160,9 @@ test('a source that is being downloaded counts as in use until its run ends', as
   goOn();
   await expect(run.done).rejects.toThrow('QD-1301');
   const after = await clean(data);
-  expect(after.freed).toMatchObject([{ kind: 'source', state: 'abandoned' }]);
+  // The run may have been cancelled before it began its output.
+  const freed = after.freed.filter(({ kind }) => kind !== 'unfinished');
+  expect(freed).toMatchObject([{ kind: 'source', state: 'abandoned' }]);
   expect(readdirSync(join(data, 'hub'))).toEqual([]);
   await daemon.close();
   await hub.close();

@@ -86,6 +86,13 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
     await daemon.close();
   });
 
+  test('works under a limit on its addresses', () => {
+    const args = ['quantize', join(root, 'fixtures/published/smollm'), '--type', 'Q8_0', '--solo'];
+    const places = ['--out', at('addresses'), '--data', at('addresses-data')];
+    execFileSync('prlimit', ['--as=8000000000', process.execPath, launcher, ...args, ...places]);
+    expect(readdirSync(at('addresses'))).toContain('smollm-Q8_0.gguf');
+  });
+
   test('reports an unwritable output folder, and a missing home directory', () => {
     // Where anyone may run it, wherever this checkout lies.
     const program = at('program');

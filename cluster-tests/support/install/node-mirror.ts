@@ -3,8 +3,8 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { fetchNode, supportedNodes } from '../../../scripts/node-builds.mjs';
 import { root } from '../built.ts';
 import { provideFolder } from './test-package.ts';
@@ -20,6 +20,8 @@ export function addBuild(mirror: string, version: string, platform: string, node
   const build = `node-v${version}-${platform}`;
   const isWindows = platform.startsWith('win');
   mkdirSync(join(cwd, build, 'bin'), { recursive: true });
+  if (!existsSync(join(mirror, `v${version}`)))
+    symlinkSync(basename(cwd), join(mirror, `v${version}`));
   symlinkSync(node, join(cwd, build, isWindows ? 'node.exe' : 'bin/node'));
   writeFileSync(join(cwd, build, 'LICENSE'), 'The licence of Node.\n');
   const archive = isWindows ? `${build}.zip` : `${build}.tar.gz`;
@@ -38,7 +40,7 @@ export function addBuild(mirror: string, version: string, platform: string, node
 /** The folder of a mirror with a real Node for this machine. */
 export function provideMirror(): string {
   const platform = `${process.platform}-${process.arch}`;
-  return provideFolder(join(root, 'build', 'nodes', `mirror-${MIRRORED_NODE}`), (into) => {
+  return provideFolder(join(root, 'build', 'nodes', `dist-${MIRRORED_NODE}`), (into) => {
     addBuild(into, MIRRORED_NODE, platform, fetchNode(MIRRORED_NODE));
   });
 }

@@ -21,14 +21,18 @@ import type { OwnPackage } from './own-package.ts';
 
 // A home has fewer machines, and each downloads the package once.
 const CONNECTIONS_MAX = 16;
+// A download that has stalled would otherwise keep its connection for good.
+const IDLE_MS_MAX = 30_000;
 const TEXT = 'text/plain; charset=utf-8';
 
 export class PackageServer {
   readonly #package: OwnPackage;
   readonly #log: Log;
+  readonly #idleMs: number;
   readonly #servers = new Map<string, Server>();
 
-  constructor(served: OwnPackage, log: Log) {
+  constructor(served: OwnPackage, log: Log, idleMs: number = IDLE_MS_MAX) {
+    this.#idleMs = idleMs;
     this.#package = served;
     this.#log = log;
   }
@@ -80,6 +84,7 @@ export class PackageServer {
   #listen(host: string, port: number): Promise<Server | undefined> {
     const server = createServer((request, response) => this.#answer(host, request, response));
     server.maxConnections = CONNECTIONS_MAX;
+    server.timeout = this.#idleMs;
     return new Promise((resolve) => {
       server.once('error', () => resolve(undefined));
       server.listen(port, host, () => resolve(server));

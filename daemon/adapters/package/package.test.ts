@@ -1,7 +1,9 @@
 /** Goal: what others fetch is the program that runs here, whole, and nothing else is served. */
 
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -90,4 +92,21 @@ test('the server serves only the package and its scripts, and only on the curren
   for (const each of [server, second]) await each.follow([], 0);
   expect(server.view('127.0.0.1')).toBeUndefined();
   await expect(fetch(url)).rejects.toThrow();
+});
+
+test('downloads that have stalled do not keep others out', async () => {
+  const templates = { 'install.sh': 'a script', 'install.ps1': '' };
+  const served = { name: 'large.tgz', bytes: new Uint8Array(32 * 2 ** 20), sha256: '', templates };
+  const server = new PackageServer(served, log, 200);
+  await server.follow(['127.0.0.1'], 0);
+  const url = new URL(server.view('127.0.0.1')?.scripts?.sh.url ?? '');
+  const stalled = Array.from({ length: 16 }, () => connect(Number(url.port), url.hostname));
+  for (const socket of stalled) {
+    socket.on('error', () => undefined).pause();
+    socket.write('GET /large.tgz HTTP/1.1\r\nHost: test\r\n\r\n');
+  }
+  await Promise.all(stalled.map((socket) => socket.connecting && once(socket, 'connect')));
+  await expect.poll(async () => (await fetch(url)).text(), { timeout: 10_000 }).toBe('a script');
+  for (const socket of stalled) socket.destroy();
+  await server.follow([], 0);
 });
