@@ -12,6 +12,7 @@ import { findDaemon, stopDaemon } from '../../cli/client/daemon.ts';
 import { type Daemon, endDaemons, untilCluster } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { labIn, statusOf, typeOn, WAIT } from './lab.ts';
 
 const scratch = await makeScratch('limits');
@@ -75,7 +76,7 @@ test('a machine without a cluster waits for its hours, also while its daemon res
   if (found !== undefined) await stopDaemon(found.client, machine.data);
 });
 
-test("a member's upload limit holds", async () => {
+soakTest("a member's upload limit holds", async () => {
   const nas = await lab.up('hub', '--threads', '0');
   await lab.join(nas, 'slow', '--upload', '4Mbit');
   const startMs = performance.now();

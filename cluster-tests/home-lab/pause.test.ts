@@ -17,7 +17,7 @@ import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
-import { isSoak } from '../support/soak.ts';
+import { isLeftToSoak, isSoak } from '../support/soak.ts';
 import { anonymousBytes, labIn, processorMs, statusOf, typeOn, WAIT } from './lab.ts';
 
 const scratch = await makeScratch('pause');
@@ -119,7 +119,9 @@ test('a paused coordinator leaves the run to its worker, and waits and says why 
   expect(run.events.filter(({ type }) => type === 'output')).toHaveLength(1);
 }, 600_000);
 
-test.skipIf(requireOrSkip('a worker with a full disk', whyNoRoot()))(
+const FULL_DISK = 'a worker with a full disk';
+
+test.skipIf(isLeftToSoak(FULL_DISK) || requireOrSkip(FULL_DISK, whyNoRoot()))(
   'a worker with a full disk costs one note, and comes back by itself when there is space',
   async () => {
     await withSmallDisk(at('small'), '512m', async (disk) => {

@@ -161,8 +161,8 @@ test('a source that is being downloaded counts as in use until its run ends', as
   await expect(run.done).rejects.toThrow('QD-1301');
   const after = await clean(data);
   // The run may have been cancelled before it began its output.
-  const freed = after.freed.filter(({ kind }) => kind !== 'unfinished');
-  expect(freed).toMatchObject([{ kind: 'source', state: 'abandoned' }]);
+  const held = after.freed.filter(({ kind }) => kind !== 'unfinished');
+  expect(held).toMatchObject([{ kind: 'source', state: 'abandoned' }]);
   expect(readdirSync(join(data, 'hub'))).toEqual([]);
   await daemon.close();
   await hub.close();

@@ -18,7 +18,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { root } from '../support/built.ts';
+import { launcher, root } from '../support/built.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { imatrixArgs, measuredPast } from '../support/imatrix-run.ts';
 import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';

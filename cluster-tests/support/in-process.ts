@@ -68,6 +68,7 @@ export async function runInProcess(
     getuid,
     env,
     argv: [execPath, cliScript, ...args],
+    allowedNodeEnvironmentFlags: process.allowedNodeEnvironmentFlags,
     exitCode: 0,
     stdin: Readable.from([]),
     stdout: new PassThrough(),

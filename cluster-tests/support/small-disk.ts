@@ -10,7 +10,7 @@ import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { codeOf } from '../../proto/system-faults.ts';
 
-interface SmallDisk {
+export interface SmallDisk {
   readonly path: string;
   /** Takes all but so many bytes of what is free. */
   fill(bytesLeft?: number): void;

@@ -5,6 +5,7 @@
  */
 
 import type { StoredPause } from '../../proto/formats/limits-file.ts';
+import { systemFault, systemFaults } from '../../proto/system-faults.ts';
 import type { Clock } from '../ports/index.ts';
 import { every } from '../roles/shared/interval.ts';
 import { Watchers } from '../util/watchers.ts';
@@ -82,14 +83,21 @@ export class Pauses {
   pause(by: StoredPause['by'], seconds: number | undefined): Promise<void> {
     const untilMs = seconds && this.#parts.date().getTime() + 1000 * seconds;
     const others = this.#lasting().filter((pause) => pause.by?.peer !== by?.peer);
-    return this.#parts.store.update({ pauses: [...others, { by, untilMs }] });
+    return this.#store([...others, { by, untilMs }]);
   }
 
   /** @param peer a coordinator, which lifts only its own pause; undefined for the owner, who lifts all */
   resume(peer: string | undefined): Promise<void> {
     if (peer === undefined) this.#fullDisk = undefined;
     const pauses = this.#lasting().filter(({ by }) => peer !== undefined && by?.peer !== peer);
-    return this.#parts.store.update({ pauses });
+    return this.#store(pauses);
+  }
+
+  /** A machine whose disk is full must still obey. It then forgets the change when it restarts. */
+  async #store(pauses: StoredPause[]): Promise<void> {
+    await this.#parts.store.update({ pauses }).catch((error: unknown) => {
+      if (systemFault(error)?.kind !== systemFaults.diskFull) throw error;
+    });
   }
 
   /** Stops the work for others until the disk has more space than it has after `free`. */

@@ -34,8 +34,8 @@ export interface UpgradeParts {
 }
 
 const LOOK_MS = 2000;
-// A failure rarely goes away by itself, and each attempt downloads the package.
-const RETRY_MS = 3_600_000;
+// Each attempt downloads the package.
+const RETRY_MS = 15 * 60_000;
 const DOWNLOAD_MS_MAX = 30 * 60_000;
 // Machines of two versions hang up on each other, which may hit a request as it begins.
 const ATTEMPTS_MAX = 4;

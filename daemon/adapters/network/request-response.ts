@@ -138,7 +138,7 @@ export class RequestResponse {
 async function say(stream: Stream, frame: Uint8Array): Promise<void> {
   await pipe(
     [frame],
-    (source) => encode(source),
+    (source) => encode(source, { maxDataLength: frame.length }),
     (chunks) => sendAll(stream, chunks),
   );
   await stream.close();

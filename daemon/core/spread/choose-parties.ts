@@ -84,6 +84,9 @@ export function nextStep(runs: readonly OpenRun[]): Step | undefined {
     const spare = spareMachines(run, parties, arrival).find((machine) => needed.has(machine));
     if (spare !== undefined) return { kind: 'stop', run: run.run, machine: spare };
   }
+  // Reservations matter only to an idle machine, and take long for a queue of hundreds.
+  if (runs.every(({ candidates }) => candidates.every(({ machine }) => freeIn.has(machine))))
+    return undefined;
   // Of the runs that will end anyway, the last one gains most from another machine.
   ranked.sort((a, b) => a.rank - b.rank || (a.rank === UNDER_WAY ? b.end - a.end : 0));
   for (const { run, parties } of ranked) {

@@ -12,7 +12,9 @@ export interface Upload {
 
 /** Seconds until `upload` has arrived, after those of `others` that are ready before it. */
 export function arrivalOf(upload: Upload, others: readonly Upload[]): number {
-  const earlier = others.filter(({ readyIn }) => readyIn <= upload.readyIn);
+  const sharesLink = ({ machine, inboundSeconds }: Upload): boolean =>
+    machine === upload.machine || (inboundSeconds > 0 && upload.inboundSeconds > 0);
+  const earlier = others.filter((other) => other.readyIn <= upload.readyIn && sharesLink(other));
   const queue = [...earlier.toSorted((a, b) => a.readyIn - b.readyIn), upload];
   const own = queue.filter(({ machine }) => machine === upload.machine);
   const shared = upload.inboundSeconds > 0 ? queue.filter((one) => one.inboundSeconds > 0) : [];

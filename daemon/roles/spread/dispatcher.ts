@@ -326,16 +326,24 @@ export class Dispatcher {
     for (const open of this.#open) open.job.agreed.delete(machine);
   }
 
+  /** Of the runs that suit a guest: those that have begun, and enough others for all machines. Every answer of a guest costs a new schedule. */
+  #upcomingFor(machine: Machine): SpreadJob[] {
+    const jobs = this.#open.map(({ job }) => job).filter((job) => job.suits(machine));
+    const untouched = jobs.filter(({ attempts, results }) => attempts.size + results.size === 0);
+    const later = new Set(untouched.slice(ASKS_MAX + (this.#pool?.machines.size ?? 0)));
+    return jobs.filter((job) => !later.has(job));
+  }
+
   /** Asks a guest's user about the next runs that suit the machine. */
   #ask(machine: Machine): void {
     const { peer, ask: send } = machine;
     const ledger = this.#ports.guestAccess?.ledger;
     const asks = this.#asks.get(machine) ?? new Map<SpreadJob, AbortController>();
     this.#asks.set(machine, asks);
-    for (const { job } of send ? this.#open : []) {
+    for (const job of send ? this.#upcomingFor(machine) : []) {
       const { ask } = job.parts;
       if (ask === undefined || asks.size >= ASKS_MAX) continue;
-      if (asks.has(job) || job.agreed.has(machine) || !job.suits(machine)) continue;
+      if (asks.has(job) || job.agreed.has(machine)) continue;
       const stop = new AbortController();
       asks.set(job, stop);
       void send?.(ask, () => ledger?.undecided.add(peer), stop.signal)
