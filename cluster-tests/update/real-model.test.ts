@@ -1,13 +1,15 @@
 /** A publisher's week with a real model, whose results the real `hf` and llama.cpp read. Only in the soak. */
 
 import { execFile } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { provideProgram } from '../support/install/conda.ts';
+import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { HUB, isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
+import { withSmallDisk } from '../support/small-disk.ts';
 import { isLeftToSoak } from '../support/soak.ts';
 import { digestsOf, findEvents, Publisher, QUICK, tensorsOf } from './publisher.ts';
 
@@ -85,4 +87,21 @@ describe.skipIf(isLeftOut)(WHAT, { tags: ['long', 'soak'], timeout: 1_800_000 },
     expect(me.card(REPOSITORY)).toMatch(/Q8_0.*Q5_0.*Q4_0/s);
     await me.run(['reproduce', REPOSITORY, '--out', me.at('rebuilt')]);
   });
+
+  test.skipIf(requireOrSkip('a small disk', whyNoRoot()))(
+    'the default release needs a disk for the source and a third of the outputs',
+    { timeout: 7_200_000 },
+    async () => {
+      const args = ['release', 'test-org/smol', ...QUICK, '--delete-uploaded', '--yes'];
+      const whole = [...args, '--out', me.at('whole'), '--publish', 'me/whole'];
+      const [estimate] = findEvents(await me.run([...whole, '--dry-run']), 'estimate');
+      const sourceBytes = statSync(join(me.at('source'), 'model.safetensors')).size;
+      const size = sourceBytes + Math.round((estimate?.outputBytes ?? 0) / 3);
+      await withSmallDisk(join(me.path, 'disk'), String(size), async ({ path }) => {
+        await me.run([...args, '--out', path, '--publish', 'me/parts'], 'done', join(path, 'data'));
+      });
+      await me.run(whole);
+      expect(digestsOf(me.lock('me/parts'))).toEqual(digestsOf(me.lock('me/whole')));
+    },
+  );
 });

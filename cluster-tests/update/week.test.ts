@@ -60,6 +60,7 @@ test('release --publish uploads, frees the disk, and ends with the address', asy
   expect(ggufsIn(folder())).toEqual([]);
   expect(await checkPlan()).toMatchObject({ isCurrent: true, isUnpublished: false });
   await me.run(update('--yes'));
+  await me.run(release(...args));
   expect(me.hub.uploads.commits).toHaveLength(1);
 });
 

@@ -11,6 +11,7 @@ import { recipeFile } from '../../../proto/formats/recipe-file.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { mmprojFile } from '../plan/mmproj.ts';
+import { withMixSizes } from '../recipe/best.ts';
 import { parseTypeName } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card/card-rows.ts';
@@ -43,7 +44,9 @@ export function withKept(
     asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
   const typeName = (type: string): string => parseTypeName(type).name;
   const stated = plain?.output ?? [];
-  const named = [...asked.types.map(typeName), ...stated.map(({ name, ftype }) => name ?? ftype)];
+  // A mix keeps its layout in the recipe, as for a size, so that it need not be searched for again.
+  const plainTypes = asked.types.filter((type) => !parseTypeName(type).isMix);
+  const named = [...plainTypes.map(typeName), ...stated.map(({ name, ftype }) => name ?? ftype)];
   if (asked.refine) named.push(...named.map(refinedName));
   const kept = rowsOf(lock)
     .filter((row) => !named.includes(row.name) && row.files.some((file) => files.has(file)))
@@ -63,7 +66,8 @@ export function withKept(
   const isTwinLost = !asked.refine && rowsOf(lock).some(({ name }) => hasTwin(name));
   const option = isTwinLost ? '--refine' : asked.overwrite ? undefined : otherOption(asked, lock);
   if (option === undefined) {
-    const sized = asked.sizes?.flatMap((size) => ('type' in size ? typeName(size.type) : []));
+    const { sizes } = withMixSizes(asked);
+    const sized = sizes?.flatMap((size) => ('type' in size ? typeName(size.type) : []));
     const unasked = kept.filter((name) => !sized?.some((type) => isMixOf(name, type)));
     return { request: { ...asked, types, recipe }, kept: [...unasked, ...encoders.kept] };
   }

@@ -360,6 +360,7 @@ export class ReleaseWriter {
       model: described.model,
       peers: result?.files.peers ?? [],
       source: followedSource(asked.source, lock),
+      existing: this.#parts.existing,
     };
     await rememberSource(asked.source, lock, this.#ports);
     await writeLock(lock, facts, this.#folder.raw, this.#ports);

@@ -311,8 +311,8 @@ class ReleaseProducer {
   async fitsOnDisk(): Promise<boolean> {
     if (this.#plan.work?.hasRun === false) return true;
     try {
-      const { disk } = (await this.openRun()).run.strategy;
-      requireSpace([...disk.required, ...disk.calibration]);
+      const { disk, stream } = (await this.openRun()).run.strategy;
+      requireSpace([...disk.required, ...(stream?.temporary ?? disk.calibration)]);
       return true;
     } catch (error) {
       if (error instanceof FaultError && error.kind === outputFaults.notEnoughDisk) return false;

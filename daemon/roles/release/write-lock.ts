@@ -3,8 +3,15 @@
 import type { Build } from '../../../proto/build.ts';
 import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { PeerWork } from '../../../proto/events/events.ts';
-import { LOCK_FILE, type PureLock, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
+import {
+  LOCK_FILE,
+  type LockFile,
+  lockFile,
+  type PureLock,
+  SIGNATURE_FILE,
+} from '../../../proto/formats/lockfile.ts';
 import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
+import { canonicalJson } from '../../core/ids/canonical.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Model } from '../../core/models/family.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
@@ -25,6 +32,7 @@ export const NEXT_SIGNATURE_FILE = '.quantd/next.sig';
 interface RunFacts {
   /** The source on a hub that an update follows. */
   readonly source: string | undefined;
+  readonly existing: LockFile | undefined;
   /** This machine's key. */
   readonly key: Identity;
   readonly model: Model;
@@ -38,15 +46,24 @@ interface RunFacts {
   readonly attestations: string;
 }
 
+/** A repeated command that has made nothing keeps the lockfile of the first, and so leaves nothing to publish. */
+function findRepeated(lock: PureLock, { existing, peers }: RunFacts): LockFile | undefined {
+  if (existing === undefined || peers.some(({ units }) => units > 0)) return undefined;
+  return canonicalJson(existing.lock) === canonicalJson(lock) ? existing : undefined;
+}
+
 export async function writeLock(
-  lock: PureLock,
-  { key, model, isNamed, source, seconds, peers, offloaded, rebuilt, attestations }: RunFacts,
+  made: PureLock,
+  facts: RunFacts,
   folder: FolderFiles,
   { build, kernels, offer }: Pick<RunPorts, 'kernels' | 'offer'> & { readonly build: Build },
 ): Promise<void> {
+  const { key, model, isNamed, source, seconds, peers, offloaded, rebuilt, attestations } = facts;
+  // The schema orders the keys, so that equal locks have equal bytes.
+  const lock = lockFile.shape.lock.parse(made);
   await folder.write(SUMS_FILE, encoded(encodeSums(pureFiles(lock))));
   const { commit } = build;
-  const run = {
+  const own = {
     commit,
     source,
     seconds,
@@ -65,6 +82,7 @@ export async function writeLock(
     })),
     diskBytes: await folder.allocatedBytes(),
   };
+  const run = { ...own, ...findRepeated(lock, facts)?.run, source };
   const ofRun = new DigestedFolder(folder, kernels);
   const { general } = model;
   const title = general.find(({ key }) => key === 'general.name')?.value.value;
