@@ -146,7 +146,7 @@ test('a confirmation survives a new size, which uploads only that file', async (
   ).toBe(true);
   expect(me.hub.uploads.objects.size - puts).toBeLessThanOrEqual(3);
   expect(me.card(REPOSITORY)).toMatch(/made again: Q8_0 by 1, .*IQ4\\?_NL\\?_MIXR by none/);
-  await me.run([...elsewhere, '--remove', 'Q3_K_S'], 'QD-6903');
+  await me.run([...elsewhere, '--remove', 'Q9_X'], 'QD-6903');
   await reproduce();
 });
 

@@ -94,7 +94,7 @@ async function updateOnce(
   const { lockFile, outDir, hub, target } = base;
   const publishing = target && asked.publish && { ...asked.publish, repository: target.repository };
   await checkAllowed(asked, base, publishing !== undefined, ports);
-  const { entries, removed } = listChanges(asked, base, batch);
+  const { entries, removed } = listChanges(asked, base, batch, report);
   const context = { report, progress: new Progress(ports.clock, report), drain };
   const synced = asked.dryRun ? undefined : await syncFolder(base, ports, context);
   const documents = synced?.local ?? base.documents;
@@ -155,9 +155,12 @@ function listChanges(
   { add, remove, isPlain }: UpdateRequest,
   { lockFile: { lock }, hub }: Base,
   batch: LaterBatch | undefined,
+  report: Report,
 ): { readonly entries: readonly Entry[]; readonly removed: readonly string[] } {
   const types = remove.filter((name) => !COMPANIONS.includes(name));
-  const names = findNames(lock, types, hub?.lockFile?.lock);
+  const names = findNames(lock, types, hub?.lockFile?.lock, (text) =>
+    report({ type: 'notice', text }),
+  );
   const added = batch?.entries ?? listAdded(lock, add, isPlain === true);
   const entries = [...listRemaining(lock, names), ...added];
   if (entries.length === 0) throw new FaultError(updateFaults.nothingLeft);

@@ -65,17 +65,35 @@ const fold = (name: string): string => name.toUpperCase().replaceAll('-', '_');
 /**
  * The names of the outputs that the user means. A type also stands for its mix, if the release has only that.
  * @param published may still have a type that an interrupted command has removed from `lock`
+ * @param onAbsent for a valid type that neither has, since that command may also have finished
  * @throws FaultError unknownType
  */
-export function findNames(lock: PureLock, typed: readonly string[], published = lock): string[] {
-  const names = [...new Set([lock, published].flatMap(rowsOf).map(({ name }) => name))];
+export function findNames(
+  lock: PureLock,
+  typed: readonly string[],
+  published: PureLock | undefined,
+  onAbsent: (notice: string) => void,
+): string[] {
+  const names = [...new Set([lock, published ?? lock].flatMap(rowsOf).map(({ name }) => name))];
   return typed.flatMap((text) => {
     const find = (wanted: string) => names.find((name) => fold(name) === fold(wanted));
     const found = find(text) ?? find(`${text}_MIXR`);
     if (found !== undefined) return found;
     const hint = `it has ${names.join(', ')}`;
-    throw new FaultError(updateFaults.unknownType, { why: text, hint });
+    if (!isTypeName(text)) throw new FaultError(updateFaults.unknownType, { why: text, hint });
+    onAbsent(`the release has no ${text} to remove; ${hint}`);
+    return [];
   });
+}
+
+function isTypeName(text: string): boolean {
+  try {
+    parseTypeName(text);
+    return true;
+  } catch (error) {
+    if (error instanceof FaultError) return false;
+    throw error;
+  }
 }
 
 /** The entries of a release without some of its outputs. The twins of `--refine` become entries of their own. */
