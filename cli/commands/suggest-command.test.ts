@@ -5,6 +5,7 @@
 
 import { Command } from 'commander';
 import { expect, test } from 'vitest';
+import { sourcesOf } from '../options/source-options.ts';
 import { addChooseCommand } from './choose.ts';
 import { addImatrixCommand } from './imatrix.ts';
 import { addQuantizeCommand } from './quantize.ts';
@@ -15,6 +16,11 @@ addQuantizeCommand(program);
 addImatrixCommand(program);
 addChooseCommand(program);
 for (const command of program.commands) command.action(() => undefined);
+// Only its action knows whether a further argument is a model.
+const quantize = program.commands[0] as Command;
+quantize.action((...given) => {
+  sourcesOf(...(given as unknown as Parameters<typeof sourcesOf>));
+});
 
 function triedAfter(typed: string): string | undefined {
   const words = typed.split(' ');

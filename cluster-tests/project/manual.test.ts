@@ -30,7 +30,7 @@ const read = (file: string): string => readFileSync(join(root, file), 'utf8');
 
 // These need other machines, a network, systemd, Ollama or LM Studio, or never end. They have tests of their own.
 const ELSEWHERE =
-  /^quantd (up|join|invite|revoke|leave|dashboard|service|logs -f)\b|--ollama|--lm-studio/;
+  /^quantd (up|join|invite|revoke|leave|limits|pause|resume|retry|upgrade|dashboard|service|logs -f)\b|--ollama|--lm-studio/;
 
 /** The indented commands of a page, and those in a column of a table. */
 function commandsOf(page: string): string[] {

@@ -20,7 +20,8 @@ export function followPauses(pauses: Pauses, clock: Clock, log: Log): void {
 
 function collectGarbage(): void {
   setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as (options: object) => void;
-  // Only this flavor also shrinks the heap.
-  collect({ type: 'major', execution: 'sync', flavor: 'last-resort' });
+  const collect = runInNewContext('gc') as () => void;
+  // Buffers are freed in the background, and the second collection waits for that.
+  collect();
+  collect();
 }
