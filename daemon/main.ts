@@ -32,6 +32,7 @@ import { errorText, LogFile } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { loadForward } from './adapters/native/forward.ts';
+import { freeMemory } from './adapters/native/free-memory.ts';
 import { loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { loadSystemCalls } from './adapters/native/system.ts';
 import { withCalls } from './adapters/network/calls.ts';
@@ -193,7 +194,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   });
   const isWorking = (): boolean => service.runs.hasWork || (working?.works.size ?? 0) > 0;
   keepAwake(system, isWorking, log);
-  followPauses(limits.pauses, clock, log);
+  followPauses(limits.pauses, clock, log, () => freeMemory(settings.addonPath));
   return { kernels, opened, working, service, overviews, storage };
 }
 

@@ -68,6 +68,11 @@ Napi::Value IsOnBattery(const Napi::CallbackInfo& call) {
   return Napi::Boolean::New(call.Env(), os::IsOnBattery());
 }
 
+Napi::Value ReleaseFreeMemory(const Napi::CallbackInfo& call) {
+  os::ReleaseFreeMemory();
+  return call.Env().Undefined();
+}
+
 void ExportSystemCalls(Napi::Env env, Napi::Object exports) {
   const auto add = [&](const char* name, Napi::Value (*function)(const Napi::CallbackInfo&)) {
     exports.Set(name, Napi::Function::New(env, function, name));
@@ -80,6 +85,7 @@ void ExportSystemCalls(Napi::Env env, Napi::Object exports) {
   add("restrictToOwner", CallWithPath<os::RestrictToOwner>);
   add("isLocalDrive", CallWithPath<os::IsLocalDrive>);
   add("isOnBattery", IsOnBattery);
+  add("releaseFreeMemory", ReleaseFreeMemory);
 }
 
 }  // namespace

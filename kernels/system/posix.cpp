@@ -15,6 +15,7 @@
 #include <sys/mount.h>
 #include <sys/sysctl.h>
 #else
+#include <malloc.h>
 #include <sys/auxv.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -188,6 +189,12 @@ OpenSslUpdate FindOpenSslSha256() {
   return reinterpret_cast<OpenSslUpdate>(dlsym(RTLD_DEFAULT, "SHA256_Update"));
 #else
   return SHA256_Update;
+#endif
+}
+
+void ReleaseFreeMemory() {
+#if defined(__GLIBC__)
+  malloc_trim(0);
 #endif
 }
 

@@ -104,6 +104,9 @@ ArmFeatures DetectArmFeatures();
 using OpenSslUpdate = int (*)(void* context, const void* data, size_t size);
 OpenSslUpdate FindOpenSslSha256();
 
+// Gives the system the freed memory that glibc keeps. Other allocators do so by themselves.
+void ReleaseFreeMemory();
+
 // ---- what Node cannot do on Windows; elsewhere only macOS's IsLocalDrive does anything ----
 
 // Prevents idle sleep until the same thread passes false, or ends.

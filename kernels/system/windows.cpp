@@ -228,6 +228,8 @@ OpenSslUpdate FindOpenSslSha256() {
   return reinterpret_cast<OpenSslUpdate>(reinterpret_cast<void*>(found));
 }
 
+void ReleaseFreeMemory() {}
+
 void KeepAwake(bool awake) {
   SetThreadExecutionState(awake ? ES_CONTINUOUS | ES_SYSTEM_REQUIRED : ES_CONTINUOUS);
 }
