@@ -8,7 +8,7 @@
 
 import { cpSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, test, vi } from 'vitest';
 import type { ListedRun } from '../../cli/views/runs-view.ts';
 import { root } from '../support/built.ts';
 import { connectedNames, type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
@@ -128,7 +128,7 @@ class Lab {
       statSync(join(data, path), { throwIfNoEntry: false })?.size ?? 0;
     return {
       memoryBytes: anonymousBytes(pid),
-      openFiles: openFiles(pid).length,
+      openFiles: openFiles(pid),
       runFiles: count('runs'),
       assignments: count('assignments'),
       otherBytes: others.reduce((sum, path) => sum + sizeOf(path), 0),
@@ -177,7 +177,9 @@ function expectNoGrowth(early: readonly Sizes[], late: readonly Sizes[]): void {
   for (const [index, now] of late.entries()) {
     const before = early[index] as typeof now;
     expect(now.memoryBytes).toBeLessThan(before.memoryBytes + 60e6);
-    expect(now.openFiles).toBeLessThanOrEqual(before.openFiles + 4);
+    expect(now.openFiles.length, now.openFiles.join('\n')).toBeLessThanOrEqual(
+      before.openFiles.length + 4,
+    );
     expect(now.otherBytes).toBeLessThan(before.otherBytes + 32 * 1024);
     expect(now.runFiles).toBeLessThanOrEqual(2 * 100 + 2);
     expect(now.assignments).toBeLessThanOrEqual(2 + 16 + 1);
@@ -228,9 +230,8 @@ test.skipIf(requireOrSkip('a month in fast motion', whyNoRoot()))(
         await lab.untilConnected();
         if (night === Math.ceil(NIGHTS / 4)) early = await measure();
       }
-      const late = await measure();
-      console.table([...early, ...late]);
-      expectNoGrowth(early, late);
+      // Idle connections to the Hub close after some seconds.
+      await vi.waitFor(async () => expectNoGrowth(early, await measure()), WAIT);
 
       const runs = (await lab.typeOnNas('runs', '--all', '--json')).trim().split('\n');
       expect(new Set(runs.map((line) => (JSON.parse(line) as ListedRun).state))).toEqual(
