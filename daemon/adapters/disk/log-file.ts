@@ -134,6 +134,8 @@ export class LogFile implements Log {
     // If the data directory was removed, the log must not recreate it.
     if (!existsSync(directory)) mkdirSync(directory, { mode: 0o700 });
     const file = this.#open(logNumbers(readdirSync(directory)).at(-1) ?? 1);
+    // Set before the write, which fails on a full disk, so that `close` finds the descriptor.
+    this.#file = file;
     // A crash or a full disk may have truncated the last line. Readers skip empty lines.
     if (fstatSync(file.descriptor).size > 0) writeSync(file.descriptor, '\n');
     return file;
