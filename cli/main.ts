@@ -25,8 +25,7 @@ import { addConvertCommand, addPlanCommand, addQuantizeCommand } from './command
 import { addRecipeCommands } from './commands/recipe.ts';
 import { addReleaseCommand } from './commands/release.ts';
 import { addReproduceCommand } from './commands/reproduce.ts';
-import { addRetryCommand } from './commands/retry.ts';
-import { addRunsCommands } from './commands/runs.ts';
+import { addRetryCommand, addRunsCommands } from './commands/runs.ts';
 import { addScoreCommand } from './commands/score.ts';
 import { addServiceCommands } from './commands/service.ts';
 import { explainUsageError, suggestCommand } from './commands/suggest-command.ts';
