@@ -14,7 +14,7 @@ import { digestsOf, Publisher, QUICK, SOURCE, templateWith, tensorsOf } from './
 
 // quantd leaves this much of a disk free.
 const RESERVE_BYTES = 64 * 2 ** 20;
-const FIRST_KILL_MS = 1000;
+const FIRST_KILL_MS = 2000;
 const TIMEOUT_MS = 1_800_000;
 
 const cannotMount = requireOrSkip('a small disk', whyNoRoot());
