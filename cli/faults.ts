@@ -2,6 +2,7 @@
 
 import { exitCodes, type FaultKind } from '../proto/fault.ts';
 import { handledFaults } from '../proto/handled-faults.ts';
+import { remedies } from '../proto/remedy.ts';
 
 export const commandFaults = {
   badUsage: handledFaults.badUsage,
@@ -16,6 +17,7 @@ export const commandFaults = {
     exit: exitCodes.environment,
     what: 'the daemon was killed',
     hint: 'run the same command to restart it and resume its runs; see quantd logs for the cause',
+    remedies: [remedies.retry],
   },
   noService: {
     code: 'QD-1006',
@@ -52,6 +54,7 @@ export const commandFaults = {
     exit: exitCodes.environment,
     what: 'the data directory has been deleted or moved, and its daemon has stopped',
     hint: 'run the same command again; unfinished outputs in --out are resumed',
+    remedies: [remedies.retry],
   },
   badOptions: {
     code: 'QD-1009',

@@ -6,29 +6,15 @@ import { MMPROJ_TYPES } from '../proto/requests/mmproj-types.ts';
 import { join } from './system/paths.ts';
 
 const PART = /-(\d{5})-of-\d{5}(?=\.gguf$)/;
-const TYPE = /[-.](?:[IT]?Q\d|B?F\d\d|MXFP4)\w*$/i;
 
 /** What the daemon calls a model that nothing names. */
 export const UNNAMED = 'model';
-
-/** `Model` for `DIR/Model-Q4_K_M-00001-of-00002.gguf`. */
-export function modelName(path: string): string {
-  return basename(path.replace(PART, ''), '.gguf').replace(TYPE, '');
-}
 
 export const isMmproj = (path: string): boolean => /^mmproj.*\.gguf$/.test(basename(path));
 
 /** One file for each model: no mmproj, and only the first of several parts. */
 export function modelFiles(paths: readonly string[]): string[] {
   return paths.filter((path) => !isMmproj(path) && Number(PART.exec(path)?.[1] ?? 1) === 1);
-}
-
-/** A name for the model that Ollama accepts. */
-export function suggestName(path: string): string {
-  const name = modelName(path)
-    .toLowerCase()
-    .replace(/[^\w.-]+/g, '-');
-  return name.replace(/^[.-]+/, '').slice(0, 80) || 'model';
 }
 
 /** The models in a folder, as paths. */

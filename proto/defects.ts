@@ -4,6 +4,7 @@
  */
 
 import { exitCodes, type FaultKind } from './fault.ts';
+import { remedies, step } from './remedy.ts';
 
 export const defects = {
   incompleteDownload: {
@@ -29,6 +30,11 @@ export const defects = {
     exit: exitCodes.input,
     what: 'only its name suggests that the model is a reranker, and as a reranker it cannot generate text',
     hint: 'for a chat model, give it another name with --name; for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md',
+    remedies: [
+      step(
+        'for a chat model, rename its folder; for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md',
+      ),
+    ],
   },
   brokenTemplate: {
     code: 'QD-2905',
@@ -53,6 +59,7 @@ export const defects = {
     exit: exitCodes.input,
     what: 'the vocabulary was made with another pre-tokenizer, so text would be split wrongly',
     hint: "copy the base model's tokenizer.json into the folder, or name llama.cpp's pre-tokenizer: --override-kv tokenizer.ggml.pre=str:NAME",
+    remedies: [step("copy the base model's tokenizer.json into the folder")],
   },
   untypedRopeScaling: {
     code: 'QD-2909',
@@ -77,6 +84,7 @@ export const defects = {
     exit: exitCodes.input,
     what: 'a LoRA adapter lies beside the model, and may not be merged into it',
     hint: 'name the base model with --base, or move the adapter away if the model was saved with it merged',
+    remedies: [remedies.base],
   },
   emptyAdapter: {
     code: 'QD-2951',
@@ -101,6 +109,7 @@ export const defects = {
     exit: exitCodes.input,
     what: "the settings in the adapter's config.json are not applied",
     hint: 'edit a copy of the base model and pass that as --base, or delete the file if training did not change them',
+    remedies: [remedies.base],
   },
   adapterSettings: {
     code: 'QD-2955',

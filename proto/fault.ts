@@ -9,6 +9,8 @@
  * 5 numbers in tensors, 6 disk and outputs, 7 daemon and local API, 8 network.
  */
 
+import { type Remedy, toHint } from './remedy.ts';
+
 /** Exit codes of the program. 0 is success, 130 an interrupted run that can continue. */
 export const exitCodes = {
   failed: 1,
@@ -30,6 +32,8 @@ export interface FaultKind {
   readonly exit: ExitCode;
   readonly what: string;
   readonly hint: string;
+  /** The hint as data. A kind needs them if the dashboard can meet it and its hint names an option. */
+  readonly remedies?: readonly Remedy[];
   readonly areas?: readonly FaultArea[];
 }
 
@@ -64,6 +68,8 @@ export interface FaultDetail {
   readonly why?: string;
   /** Replaces the kind's hint if the caller has a better one. */
   readonly hint?: string;
+  /** Replace the kind's remedies, and its hint unless the caller gives one. */
+  readonly remedies?: readonly Remedy[];
 }
 
 export interface FaultMessage extends FaultDetail {
@@ -87,12 +93,15 @@ export class FaultError extends Error {
 
   toMessage(): FaultMessage {
     const { code, exit, what, hint, areas } = this.kind;
+    const own = this.detail.remedies;
+    const remedies = own ?? this.kind.remedies;
     return {
       ...this.detail,
       code,
       exit,
       what,
-      hint: this.detail.hint ?? hint,
+      hint: this.detail.hint ?? (own ? toHint(own) : hint),
+      ...(remedies && { remedies }),
       ...(areas && { areas }),
     };
   }

@@ -1,6 +1,7 @@
 /** Faults that one layer raises and another handles, where the second may not import the first. */
 
 import { exitCodes, type FaultKind } from './fault.ts';
+import { remedies, step } from './remedy.ts';
 
 export const handledFaults = {
   badUsage: {
@@ -21,6 +22,7 @@ export const handledFaults = {
     exit: exitCodes.network,
     what: 'the hub cannot be reached',
     hint: 'check the connection, or choose a mirror with --hub-url; the same command continues',
+    remedies: [remedies.connection, remedies.retry],
   },
   otherSigner: {
     code: 'QD-6901',
@@ -39,17 +41,19 @@ export const handledFaults = {
     exit: exitCodes.input,
     what: "quantd is offline, and the hub's cache on this machine lacks a file",
     hint: 'with a connection: hf download org/name, or unset HF_HUB_OFFLINE',
+    remedies: [step('download the model first, or start quantd again without the offline mode')],
   },
   badTemplate: {
     code: 'QD-8432',
     exit: exitCodes.input,
-    what: 'the chat template of SOURCE cannot be parsed',
+    what: 'the chat template of the model cannot be parsed',
     hint: 'fix the template (chat_template.jinja if there is one, else chat_template in tokenizer_config.json), or calibrate on a file of plain text: --calibration FILE',
+    remedies: [step('correct its chat template'), remedies.model],
   },
   refusedMessages: {
     code: 'QD-8433',
     exit: exitCodes.input,
-    what: 'the chat template of SOURCE rejects a conversation',
+    what: 'the chat template of the model rejects a conversation',
     hint: 'write conversations as the model card shows them, or give plain text samples: {"text":"..."}',
   },
   locked: {
@@ -64,6 +68,7 @@ export const handledFaults = {
     exit: exitCodes.interrupted,
     what: 'the run was interrupted; finished work is kept',
     hint: 'run the same command again to continue',
+    remedies: [remedies.retry],
   },
   noSuchRun: {
     code: 'QD-7101',

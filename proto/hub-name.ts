@@ -33,8 +33,15 @@ const FOLDER = /^[^/\\\p{Cc}]+(?:\/[^/\\\p{Cc}]+){0,7}$/u;
 // A name such as v1.5 is a folder's.
 const EXTENSION = /\.[A-Za-z][A-Za-z0-9]{0,10}$/;
 
-const SITE = /^(?:hf:\/\/(?:models\/)?|(?:https?:\/\/)?(?:www\.)?(?:huggingface|hf)\.co\/)/;
-const PAGE = /^([^/]+\/[^/]+)\/(?:tree|blob|resolve)\/([^/]+)(\/.+)?$/;
+const SITE =
+  /^(?:hf:\/\/(?:models\/)?|(?:https?:\/\/)?(?:www\.)?(?:huggingface|hf)\.co\/|git@hf\.co:)/i;
+const PAGE = /^([^/]+\/[^/]+)\/(?:tree|blob|resolve|raw|blame|commits?)\/([^/]+)(\/.+)?$/;
+/** The tabs of a repository's page that say nothing about its files. */
+const TAB = /^([^/]+\/[^/]+)\/(?:discussions|community|settings|colab|kaggle)(?:\/.*)?$/;
+/** The commands that Hugging Face offers to copy, up to the model. */
+const COMMAND =
+  /^(?:\w+=\S+\s+)*(?:git\s+clone|ollama\s+(?:run|pull)|(?:hf|huggingface-cli)\s+download|vllm\s+serve|docker\s+model\s+run|llama(?:-cli|-server|\s+\w+)\s+-hf)\s+(\S+)/;
+const QUOTED = /^(?:"(.+)"|'(.+)'|`(.+)`|“(.+)”|‘(.+)’|<(.+)>)$/;
 // As in hf://org/name@revision/file.gguf; of revisions only those below refs/ have slashes there.
 const INNER_REVISION = /^([^/@]+\/[^/@]+)@(refs\/[^/]+\/[^/]+|[^/]+)(\/.+)?$/;
 const TAG = /^((?:hf:)?[^/:@]+\/[^/:@]+):([\w.-]+)(@.+)?$/;
@@ -46,15 +53,36 @@ const TAG = /^((?:hf:)?[^/:@]+\/[^/:@]+):([\w.-]+)(@.+)?$/;
  */
 export function nameOfAddress(text: string, mirror = ''): string | undefined {
   const base = mirror.replace(/\/*$/, '/');
-  const site = mirror !== '' && text.startsWith(base) ? base : SITE.exec(text)?.[0];
+  const isMirror = mirror !== '' && text.toLowerCase().startsWith(base.toLowerCase());
+  const site = isMirror ? base : SITE.exec(text)?.[0];
   if (site === undefined) return undefined;
-  const path = text.slice(site.length).replace(/\/?(?:[?#].*)?$/, '');
-  const [, repository, revision, file = ''] = PAGE.exec(path) ?? INNER_REVISION.exec(path) ?? [];
+  const path = text.slice(site.length).replace(/(?:\.git)?\/?(?:[?#].*)?$/, '');
   try {
-    return decodeURIComponent(repository === undefined ? path : `${repository}${file}@${revision}`);
+    return decodeURIComponent(nameOfPage(path));
   } catch {
     return undefined;
   }
+}
+
+function nameOfPage(path: string): string {
+  const [, repository, revision, file = ''] = PAGE.exec(path) ?? INNER_REVISION.exec(path) ?? [];
+  if (repository === undefined) return TAB.exec(path)?.[1] ?? path;
+  // A file such as README.md or config.json stands for the model beside it.
+  const isBeside = EXTENSION.test(file) && !FILE.test(file.slice(1));
+  return `${repository}${isBeside ? file.replace(/\/[^/]*$/, '') : file}@${revision}`;
+}
+
+/** Removes the quotes that a text was copied with. */
+export function unquote(text: string): string {
+  const trimmed = text.trim();
+  return QUOTED.exec(trimmed)?.slice(1).find(Boolean) ?? trimmed;
+}
+
+/** The name or address in a text that was copied from the hub: in quotes, in a command, or with a slash or `.git` at its end. */
+export function unwrapPaste(text: string): string {
+  const bare = unquote(text);
+  const word = unquote(COMMAND.exec(bare)?.[1] ?? bare);
+  return /^([\w-][\w.-]*\/[^/]+?)(?:\.git\/?|\/)$/.exec(word)?.[1] ?? word;
 }
 
 /** Takes the type out of `org/name:Q4_K_M`, by which llama.cpp and Ollama choose a file. */

@@ -104,7 +104,7 @@ function withCommands(
   const neededRamBytes = gpu?.neededRamGb && gpu.neededRamGb * 1024 ** 3;
   return {
     ...report,
-    best: best && { ...best, make: makeType(best, {}) },
+    best: best && { ...best, make: makeType(best, { context }) },
     mix: mix && { ...mix, make: quantize(fillingOptions(report, context)) },
     recommended: recommended && { ...recommended, make: makeType(recommended, card) },
     recommendedMix: recommended &&

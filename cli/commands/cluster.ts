@@ -4,17 +4,27 @@
  *   arguments ──▶ ClusterClient ──▶ text or NDJSON
  */
 
+import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
+import { HANDED_PAGE_FILE } from '../../proto/page/commands.ts';
 import type { Left, Revoked } from '../../proto/reports/cluster.ts';
 import type { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
-import { connectOwn, dataDirectory, findDaemon, isBusy, stopIdleDaemon } from '../client/daemon.ts';
+import {
+  connect,
+  connectOwn,
+  dataDirectory,
+  findDaemon,
+  isBusy,
+  stopIdleDaemon,
+} from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { withGuestOptions } from '../options/limit-options.ts';
 import { collect } from '../options/option-values.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
+import { join } from '../system/paths.ts';
 import {
   renderApproved,
   renderInvites,
@@ -164,12 +174,15 @@ async function withAny(
   options: Shared,
   work: (cluster: ClusterClient, client: Client) => Promise<void>,
 ): Promise<void> {
-  const running = await stopIdleDaemon(dataDirectory(options.data), isBusy);
+  const directory = dataDirectory(options.data);
+  const running = await stopIdleDaemon(directory, isBusy);
   if (running !== undefined) return await work(clusterClient(running.client), running.client);
   const connection = await connectOwn({ ...options, words: ['--peering', 'join'] });
   try {
     await work(clusterClient(connection.client), connection.client);
   } finally {
     await connection.close();
+    // The daemon that had to make way was serving an open dashboard.
+    if (existsSync(join(directory, HANDED_PAGE_FILE))) await connect({ data: options.data });
   }
 }

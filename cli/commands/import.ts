@@ -5,6 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { findOllamaNameProblem } from '../../proto/file-names.ts';
 import { connect } from '../client/daemon.ts';
 import { importModel } from '../import/import-model.ts';
 import { openLmStudio } from '../import/lm-studio.ts';
@@ -59,13 +60,7 @@ export async function openTarget(
 }
 
 function ollamaName(text: string): string {
-  if (/:(local|(.*-)?cloud)$/i.test(text)) {
-    throw new InvalidArgumentError(
-      'Ollama reserves the tags local, cloud and *-cloud. Choose another tag.',
-    );
-  }
-  if (/^(\w[\w-]{0,79}\/)?\w[\w.-]{0,79}(:\w[\w.-]{0,79})?$/.test(text)) return text;
-  throw new InvalidArgumentError(
-    'Use NAME, NAME:TAG or USER/NAME:TAG, each of up to 80 letters, digits, _, - and dots.',
-  );
+  const problem = findOllamaNameProblem(text);
+  if (problem !== undefined) throw new InvalidArgumentError(problem);
+  return text;
 }

@@ -110,12 +110,21 @@ export function addPlanCommand(program: Command): void {
   );
 }
 
+/** Beside types alone, `--fits-ctx` is the context of the llama.cpp command that the run prints. */
+function fieldsWithContext(...[source, options, command]: Parameters<typeof recipeFields>) {
+  const { type, fits, vram, fitsCtx: context } = options;
+  if (context === undefined || type.length === 0 || (fits ?? vram) !== undefined)
+    return recipeFields(source, options, command);
+  const { fitsCtx: _, ...others } = options;
+  return { ...recipeFields(source, others, command), context };
+}
+
 export function quantizeRequest(
   source: string,
   options: QuantizeOptions & ScoringOptions,
   command: Usage,
 ): QuantizeRequest {
-  const request = recipeFields(source, options, command);
+  const request = fieldsWithContext(source, options, command);
   const { best, types, sizes, gpu, recipe, like } = request;
   if (best && types.length === 0 && (sizes ?? gpu ?? recipe ?? like) === undefined) {
     command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
@@ -128,7 +137,7 @@ export function planRequest(
   options: OptionsOf<typeof withRecipeOptions> & ScoringOptions & { out?: string },
   command: Usage,
 ): QuantizeRequest {
-  const request = recipeFields(source, { ...options, out: options.out ?? '.' }, command);
+  const request = fieldsWithContext(source, { ...options, out: options.out ?? '.' }, command);
   return {
     ...request,
     scoreChunks: scoreChunksOf(options),

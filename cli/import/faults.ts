@@ -1,6 +1,7 @@
 /** Faults of importing a file into another program. */
 
 import { exitCodes, type FaultKind } from '../../proto/fault.ts';
+import { remedies, step } from '../../proto/remedy.ts';
 
 export const importFaults = {
   noOllama: {
@@ -8,6 +9,7 @@ export const importFaults = {
     exit: exitCodes.environment,
     what: 'Ollama does not answer',
     hint: 'start the Ollama app or ollama serve, or set OLLAMA_HOST to its address',
+    remedies: [step('start the Ollama app'), remedies.retry],
   },
   noLmStudio: {
     code: 'QD-1402',
@@ -20,6 +22,7 @@ export const importFaults = {
     exit: exitCodes.usage,
     what: 'another model of this name is already there',
     hint: 'add --overwrite to replace it, or choose another name',
+    remedies: [step('remove that model')],
   },
   notAModel: {
     code: 'QD-1404',
@@ -38,11 +41,13 @@ export const importFaults = {
     exit: exitCodes.environment,
     what: "this Ollama cannot follow the model's chat template",
     hint: "use a program that runs the file's own template: llama.cpp, or LM Studio with --lm-studio",
+    remedies: [step("use LM Studio or llama.cpp, which run the file's own template")],
   },
   failed: {
     code: 'QD-1407',
     exit: exitCodes.environment,
     what: 'the import failed',
     hint: 'check that there is disk space for a copy of the model (some versions of Ollama make two), and run the same command again',
+    remedies: [step('check that there is disk space for a copy of the model'), remedies.retry],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -7,10 +7,11 @@
 import { basename } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, FaultError } from '../../proto/fault.ts';
+import { modelName } from '../../proto/file-names.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { printJson, writeWrapped } from '../format.ts';
-import { chooseMmproj, listMmprojs, listModels, modelName } from '../gguf-names.ts';
+import { chooseMmproj, listMmprojs, listModels } from '../gguf-names.ts';
 import { pathText } from '../path-text.ts';
 import { makeBar } from '../run/show-run.ts';
 import { importFaults } from './faults.ts';

@@ -14,7 +14,7 @@ import { homedir } from 'node:os';
 import { basename, dirname, isAbsolute } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { FaultError } from '../../proto/fault.ts';
-import { modelName } from '../gguf-names.ts';
+import { modelName } from '../../proto/file-names.ts';
 import { rename, rm } from '../system/files.ts';
 import { join } from '../system/paths.ts';
 import { system } from '../system/system.ts';

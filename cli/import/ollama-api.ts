@@ -88,6 +88,11 @@ export class OllamaApi {
     return { stored, given: marked.length > 0 ? marked : stored };
   }
 
+  async listModels(): Promise<string[]> {
+    const { models } = checked(await this.#send('GET', 'tags'));
+    return Array.isArray(models) ? models.map((model) => String(model?.name)) : [];
+  }
+
   async hasBlob(sha256: string): Promise<boolean> {
     return (await this.#send('HEAD', `blobs/sha256:${sha256}`)).status === 200;
   }

@@ -6,11 +6,11 @@
  * Ollama accepts any GGUF, and fails only when it first runs it. So a model gets its name once it has worked.
  */
 
-import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
-import { FaultError } from '../../proto/fault.ts';
+import { type FaultDetail, FaultError } from '../../proto/fault.ts';
+import { remedies, step } from '../../proto/remedy.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { commandFaults } from '../faults.ts';
 import { rm } from '../system/files.ts';
@@ -32,6 +32,7 @@ import type {
   PlannedModels,
   Target,
 } from './target.ts';
+import { deleteAbandonedModels, nameTemporaryModel } from './temporary-models.ts';
 
 // The oldest that was tried; much older ones have another API for creating models.
 export const OLDEST = '0.5.12';
@@ -109,6 +110,8 @@ async function checkPlan(ollama: Ollama, planned: PlannedModels, view: ImportVie
 function nameTaken(name: string): FaultError {
   return new FaultError(importFaults.nameTaken, {
     why: `Ollama already has a different model called ${name}`,
+    hint: importFaults.nameTaken.hint,
+    remedies: [remedies.name],
   });
 }
 
@@ -156,6 +159,7 @@ async function addFiles(
   const { url, version, name, overwrite } = ollama;
   const { model, mmproj } = source;
   const api = new OllamaApi(url, context.signal);
+  await deleteAbandonedModels(api);
   const files = [];
   const encoders = mmproj === undefined ? [] : [{ name: MMPROJ, path: mmproj.path }];
   for (const file of [...nameParts(paths), ...encoders]) {
@@ -189,7 +193,7 @@ async function createModel(
 ): Promise<{ loaded: readonly Upload[]; chatFormat: Imported['chatFormat'] }> {
   const { model } = source;
   const api = new OllamaApi(url, context.signal);
-  const prefix = `quantd-import-${randomBytes(4).toString('hex')}`;
+  const prefix = nameTemporaryModel();
   const names = { plain: prefix, trial: `${prefix}-chat`, replaced: `${prefix}-old` };
   try {
     context.view.step(`loading the model in Ollama ${version}`);
@@ -266,8 +270,8 @@ async function load(
   const errorAlone = mmproj === undefined ? error : await findError(weights);
   if (errorAlone !== undefined) {
     const why = `Ollama ${version} says: ${errorAlone}`;
-    const hint = suggestFix(errorAlone, version, model);
-    throw new FaultError(importFaults.unsupported, { file: model.paths[0], why, hint });
+    const fix = suggestFix(errorAlone, version, model);
+    throw new FaultError(importFaults.unsupported, { file: model.paths[0], why, ...fix });
   }
   const why = `Ollama ${version} runs this model only without its mmproj`;
   if (mmproj?.isRequired) {
@@ -278,15 +282,22 @@ async function load(
   return weights;
 }
 
-function suggestFix(error: string, version: string, model: GgufModelReport): string {
+function suggestFix(error: string, version: string, model: GgufModelReport): FaultDetail {
   if (/requires more .*memory|out of memory/.test(error)) {
-    return 'free some memory, or make a smaller file with --fits';
+    const text = 'free some memory, or make a smaller file';
+    return { hint: `${text} with --fits`, remedies: [step(text), remedies.retry] };
   }
   const unknownType = UNKNOWN_TYPES.find((type) => model.types.includes(type));
-  if (unknownType !== undefined)
-    return `Ollama may not support the type ${unknownType}: choose another type, or run the file in llama.cpp`;
-  if (model.mtpLayers > 0 && !hasJinja(version)) return MTP_HINT;
-  return `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`;
+  if (unknownType !== undefined) {
+    return {
+      hint: `Ollama may not support the type ${unknownType}: choose another type, or run the file in llama.cpp`,
+    };
+  }
+  if (model.mtpLayers > 0 && !hasJinja(version))
+    return { hint: MTP_HINT, remedies: [step('upgrade to Ollama 0.30 or newer'), remedies.retry] };
+  return {
+    hint: `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`,
+  };
 }
 
 /** Leaves a model with the chosen format under the name `trial`. */

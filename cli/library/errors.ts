@@ -16,7 +16,10 @@ export class QuantdError extends Error implements Api.QuantdError {
   }
 }
 
-export function errorOf(fault: Omit<FaultMessage, 'exit'>, cause?: unknown): QuantdError {
+export function errorOf(
+  fault: Omit<FaultMessage, 'exit' | 'remedies'>,
+  cause?: unknown,
+): QuantdError {
   const places = placesIn(fault);
   const where = places.length === 0 ? '' : ` (${places.join(', ')})`;
   const why = fault.why === undefined ? '' : `: ${fault.why}`;

@@ -16,7 +16,9 @@ import {
   parseHubName,
   parseHubSource,
   splitTag,
+  unwrapPaste,
 } from '../../proto/hub-name.ts';
+import { step } from '../../proto/remedy.ts';
 import {
   accessOfEnvironment,
   allowsLogin,
@@ -75,12 +77,13 @@ export function withSourceOptions<A extends unknown[], O extends OptionValues>(
  * repository stands for its name.
  */
 export function sourceOf(given: string, hubUrl = process.env['HF_ENDPOINT']): string {
-  const address = existsSync(given) ? undefined : nameOfAddress(given, hubUrl);
-  const text = address ?? given;
+  const pasted = existsSync(given) ? given : unwrapPaste(given);
+  const address = existsSync(pasted) ? undefined : nameOfAddress(pasted, hubUrl);
+  const text = address ?? pasted;
   const path = resolve(text);
   const mounted = mountedPath(text);
   if (mounted !== undefined && !existsSync(path)) {
-    const what = 'SOURCE is a Windows path, which does not work in WSL';
+    const what = 'this is a Windows path, which does not work in WSL';
     throw new ReportedFault({
       ...handledFaults.sourceMissing,
       file: text,
@@ -100,13 +103,15 @@ export function sourceOf(given: string, hubUrl = process.env['HF_ENDPOINT']): st
 }
 
 function refuseOtherSite(text: string): void {
-  if (!/^https?:\/\//.test(text) || !URL.canParse(text)) return;
-  const { origin, pathname } = new URL(text);
+  if (!/^https?:\/\//i.test(text) || !URL.canParse(text)) return;
+  const { origin, hostname, pathname } = new URL(text);
+  if (/(^|\.)ollama\.(com|ai)$/.test(hostname)) throw ollamaFault(`${origin}${pathname}`);
   throw new ReportedFault({
     ...handledFaults.sourceMissing,
     file: `${origin}${pathname}`,
     why: 'it is an address, but not on the hub that quantd uses',
     hint: `if that site is a mirror of the hub, set HF_ENDPOINT=${origin}`,
+    remedies: [step(ORIGINAL_NAME)],
   });
 }
 
@@ -174,7 +179,7 @@ export function sourceFields(
   hub: HubAccess | undefined;
   keepSource: boolean | undefined;
 } {
-  refuseOllamaName(text);
+  refuseOllamaName(unwrapPaste(text));
   const source = sourceOf(text, options.hubUrl);
   const paths = [source, ...files.map(({ path }) => path)];
   // The base model of an adapter may be on the hub.
@@ -191,11 +196,17 @@ function refuseOllamaName(text: string): void {
   // A single letter before the colon is a drive.
   const isOllamaName = /^[\w.-]{2,}:[\w.-]+$/.test(text) && !text.startsWith(HUB_PREFIX);
   if (!isOllamaName || text.endsWith('.gguf') || existsSync(text)) return;
-  throw new ReportedFault({
+  throw ollamaFault(text);
+}
+
+const ORIGINAL_NAME = 'give the name of the original model on Hugging Face, such as Qwen/Qwen3-8B';
+
+function ollamaFault(text: string): ReportedFault {
+  return new ReportedFault({
     ...handledFaults.sourceMissing,
     file: text,
     why: "it looks like a model's name in Ollama",
-    hint: 'give the name of the original model on Hugging Face, such as Qwen/Qwen3-8B',
+    hint: ORIGINAL_NAME,
   });
 }
 

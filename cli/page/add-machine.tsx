@@ -2,20 +2,21 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { PageSetup } from '../../proto/page/answers.ts';
-import type { InviteMade } from '../../proto/reports/cluster.ts';
+import type { InviteMade, InviteView } from '../../proto/reports/cluster.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
 import { listInstallLines } from '../views/install-lines.ts';
 import { sinceText } from '../views/overview-view.ts';
-import { Action } from './action.tsx';
-import { Copy } from './copy.tsx';
-import { Fault } from './fault.tsx';
-import { Icon, Spinner } from './icon.tsx';
-import { post } from './requests.tsx';
-import type { Failure } from './wording.ts';
+import { Action } from './shared/action.tsx';
+import { Copy } from './shared/copy.tsx';
+import { Fault } from './shared/fault.tsx';
+import { Icon, Spinner } from './shared/icon.tsx';
+import { post } from './shared/requests.tsx';
+import type { Failure } from './shared/sentences.ts';
 
 /** The daemon's port for other machines. Opening or closing it restarts the daemon. */
 export interface Lan {
   readonly state: PageSetup['lan'] | undefined;
+  readonly hasCluster: boolean;
   readonly isSwitching: boolean;
   /** Whether the last restart has ended without the wanted state. */
   readonly hasFailed: boolean;
@@ -24,15 +25,38 @@ export interface Lan {
 
 const NOT_SWITCHED: Failure = {
   what: 'the port could not be changed',
-  hint: 'to see why, run in a terminal: quantd dashboard --lan',
+  hint: '',
+  remedies: [
+    {
+      kind: 'command',
+      purpose: 'to see why, run this in a terminal',
+      line: 'quantd dashboard --lan',
+    },
+  ],
 };
 
 export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) {
   const { mayInvite, invites, role, from } = overview;
   const [step, setStep] = useState<'closed' | 'asking' | 'opening'>('closed');
+  /** False if the user opens the port only to see the machines that have joined. */
+  const wantsInvite = useRef(true);
   const [answer, setAnswer] = useState<{ value?: InviteMade; fault?: Failure }>();
   const button = useRef<HTMLButtonElement>(null);
-  const invite = async (): Promise<void> => setAnswer(await post<InviteMade>('invite'));
+  // It disappears when it is used, cancelled or expired.
+  const shown = invites.some(({ id }) => id === answer?.value?.id) ? answer?.value : undefined;
+  const isInviting = useRef(false);
+  useEffect(() => {
+    isInviting.current = false;
+  }, [shown?.id, answer?.fault]);
+  const invite = async (): Promise<void> => {
+    if (shown !== undefined || isInviting.current) return;
+    isInviting.current = true;
+    setAnswer(await post<InviteMade>('invite'));
+  };
+  const ask = (isForInvite: boolean): void => {
+    wantsInvite.current = isForInvite;
+    setStep('asking');
+  };
   const moveTo = (next: typeof step): void => {
     setStep(next);
     button.current?.focus();
@@ -40,7 +64,7 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
   useEffect(() => {
     if (step !== 'opening' || !mayInvite) return;
     setStep('closed');
-    void invite();
+    if (wantsInvite.current) void invite();
   }, [step, mayInvite]);
   if (role === 'guest' || lan.state === undefined) return null;
   if (role === 'member')
@@ -50,7 +74,7 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
   if (!mayInvite && lan.state === 'fixed') {
     return (
       <p class="next quiet">
-        This daemon was started without a port for other machines. To let them in, stop it and run{' '}
+        quantd was started without a port for other machines. To let them in, stop it and run{' '}
         <code>quantd up --lan</code>.
       </p>
     );
@@ -67,7 +91,7 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
           ref={button}
           type="button"
           aria-disabled={lan.isSwitching}
-          onClick={() => lan.isSwitching || (mayInvite ? void invite() : setStep('asking'))}
+          onClick={() => lan.isSwitching || (mayInvite ? void invite() : ask(true))}
         >
           <Icon name="plus" />
           Add a machine
@@ -85,10 +109,33 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
           )}
         </span>
       </div>
+      {lan.state === 'closed' && lan.hasCluster && !lan.isSwitching && (
+        <p class="quiet small">
+          Machines that have joined are still members, and reconnect when the port is open.{' '}
+          <button type="button" class="link" onClick={() => ask(false)}>
+            Show or remove them
+          </button>
+        </p>
+      )}
       {step === 'asking' && <Consent onOpen={onOpen} onDecline={() => moveTo('closed')} />}
       {fault && <Fault fault={fault} />}
-      {/* It disappears when it is used, revoked or expired. */}
-      {answer?.value && invites.includes(answer.value.id) && <Invite invite={answer.value} />}
+      {shown && <Invite invite={shown} />}
+      {invites.map((open) => (
+        <OpenInvite key={open.id} invite={open} />
+      ))}
+    </div>
+  );
+}
+
+function OpenInvite({ invite: { id, created, expires } }: { invite: InviteView }) {
+  return (
+    <div class="buttons small">
+      <span class="quiet">
+        The invite from {sinceText(created)} can be used until {sinceText(expires)}.
+      </span>
+      <Action path={`revoke/${id}`} label={`Cancel the invite ${id}`}>
+        Cancel the invite
+      </Action>
     </div>
   );
 }
@@ -136,8 +183,8 @@ function Invite({ invite }: { invite: InviteMade }) {
         <Copy what="From another network" line={`${join} --internet`} isClipped />
       )}
       <p class="quiet small">
-        The invite is for one machine, until {sinceText(invite.expires)}. If this computer's
-        firewall asks, allow quantd (Node) on private networks.
+        The invite is for one machine. If this computer's firewall asks, allow quantd (Node) on
+        private networks.
       </p>
     </div>
   );

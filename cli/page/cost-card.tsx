@@ -4,8 +4,8 @@ import type { ComponentChildren } from 'preact';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { durationText } from '../format.ts';
-import { Spinner } from './icon.tsx';
-import { findLine, type Output } from './requests.tsx';
+import { Spinner } from './shared/icon.tsx';
+import { findLine, type Output } from './shared/requests.tsx';
 import { savingText } from './wording.ts';
 
 export type Effort = 'quick' | 'best';
@@ -14,6 +14,8 @@ interface CostCardProps {
   readonly effort: Effort;
   readonly title: string;
   readonly children: ComponentChildren;
+  /** The size that the user has picked, which the estimate would add the companions to. */
+  readonly size: string;
   /** Of its dry run. */
   readonly plan: Output;
   readonly isSelected: boolean;
@@ -24,11 +26,12 @@ export function isBlocked(plan: Output): boolean {
   return plan.fault !== undefined || (findLine(plan, 'estimate')?.faults.length ?? 0) > 0;
 }
 
-export function CostCard({ effort, title, children, plan, isSelected, onSelect }: CostCardProps) {
+export function CostCard(props: CostCardProps) {
+  const { effort, title, children, size, plan, isSelected, onSelect } = props;
   const estimate = findLine(plan, 'estimate');
   const pending = plan.isOver ? '–' : <span class="skeleton" />;
   const rows = [
-    ['File size', estimate && bytesText(estimate.outputBytes)],
+    ['File size', size],
     ['Download', estimate && downloadText(estimate)],
     ['Disk space', estimate && diskText(estimate)],
     ['Other machines', estimate && savingText(estimate)],

@@ -3,8 +3,10 @@
 import type { MapRow, OutputLine, RunView } from '../../proto/reports/overview.ts';
 import { coverageText, fitsText, outputText, scoreText } from '../views/overview-view.ts';
 
-export function Files({ run }: { run: RunView }) {
+/** @param hasResults whether the page shows the finished files as results, which it checks against the disk */
+export function Files({ run, hasResults }: { run: RunView; hasResults: boolean }) {
   const coverage = coverageText(run);
+  if (hasResults) return coverage ? <p class="quiet">Calibration: {coverage}</p> : null;
   return (
     <section aria-labelledby="files">
       <h2 id="files">Files of run {run.run}</h2>
@@ -33,7 +35,12 @@ function File({ output }: { output: OutputLine }) {
   );
 }
 
-const cellLabels: Readonly<Record<string, string>> = { o: 'waiting', w: 'begun', '#': 'done' };
+const cellLabels: Readonly<Record<string, string>> = {
+  o: 'waiting',
+  w: 'in progress',
+  '#': 'done',
+};
+const cellClasses: Readonly<Record<string, string>> = { ...cellLabels, w: 'begun' };
 
 export function Tensors({ rows }: { rows: readonly MapRow[] }) {
   const all = rows.flatMap(({ cells }) => [...cells.replaceAll('.', '')]);
@@ -53,11 +60,13 @@ export function Tensors({ rows }: { rows: readonly MapRow[] }) {
         </div>
       </div>
       <p class="key quiet">
-        {['#', 'w', 'o'].map((cell) => (
-          <span key={cell}>
-            <i class={cellLabels[cell]} /> {count(cell)} {cellLabels[cell]}
-          </span>
-        ))}
+        {['#', 'w', 'o']
+          .filter((cell) => count(cell) > 0)
+          .map((cell) => (
+            <span key={cell}>
+              <i class={cellClasses[cell]} /> {count(cell)} {cellLabels[cell]}
+            </span>
+          ))}
       </p>
     </section>
   );
@@ -71,7 +80,7 @@ function Row({ row: { name, cells } }: { row: MapRow }) {
       <span>{name}</span>
       <div>
         {[...cells].map((cell, layer) => (
-          <i key={layer} class={cellLabels[cell]} title={titleOf(cell, layer)} />
+          <i key={layer} class={cellClasses[cell]} title={titleOf(cell, layer)} />
         ))}
       </div>
     </>

@@ -1,9 +1,11 @@
-/** Shows what each machine is doing, with buttons to add a machine or leave the cluster. */
+/** Shows what each machine is doing, with buttons to pause it, remove it, add another, and free their disks. */
 
 import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
-import { sinceText, spaceText, stateLabel, whyText } from '../views/overview-view.ts';
-import { Action } from './action.tsx';
+import { bytesText } from '../../proto/sizes.ts';
+import { sinceText, stateLabel, whyText } from '../views/overview-view.ts';
 import { AddMachine, type Lan } from './add-machine.tsx';
+import { Action } from './shared/action.tsx';
+import { FreeSpace } from './shared/free-space.tsx';
 
 const LEAVING =
   'This machine will finish its tasks, leave the cluster, and delete what it stores for others. Rejoining needs a new invite.';
@@ -20,6 +22,7 @@ export function Machines({ overview, lan }: { overview: Overview; lan: Lan }) {
         })}
       </ul>
       <AddMachine overview={overview} lan={lan} />
+      <FreeSpace />
     </section>
   );
 }
@@ -31,7 +34,7 @@ interface MachineProps {
 }
 
 function Machine({ machine, isSelf, role }: MachineProps) {
-  const { name, fingerprint, state, since, mayApprove, isLeaving } = machine;
+  const { name, fingerprint, state, since } = machine;
   return (
     <li aria-label={name}>
       <div class="head">
@@ -45,9 +48,35 @@ function Machine({ machine, isSelf, role }: MachineProps) {
       <p class="why">{whyText(machine)}</p>
       <Space name="memory" space={machine.memory} />
       <Space name="disk" space={machine.disk} />
+      <MachineActions machine={machine} isSelf={isSelf} role={role} />
+    </li>
+  );
+}
+
+function MachineActions({ machine, isSelf, role }: MachineProps) {
+  const { name, fingerprint, state, mayApprove, isLeaving, isPaused } = machine;
+  const isManaged = !isSelf && role === 'coordinator' && state !== 'asks';
+  const mayPause = isSelf || (isManaged && state !== 'away' && state !== 'guest');
+  const [verb, path] = isPaused ? ['Resume', 'resume'] : ['Pause', 'pause'];
+  return (
+    <div class="buttons small">
       {mayApprove && (
         <Action path={`approve/${fingerprint}`} isMain>
           {`Approve ${name} (${fingerprint})`}
+        </Action>
+      )}
+      {mayPause && (
+        <Action path={path} body={isSelf ? {} : { machine: fingerprint }} label={`${verb} ${name}`}>
+          {verb}
+        </Action>
+      )}
+      {isManaged && (
+        <Action
+          path={`revoke/${fingerprint}`}
+          label={`Remove ${name}`}
+          question={`${name} will no longer work for this machine, and open invites end. Rejoining needs a new invite.`}
+        >
+          Remove
         </Action>
       )}
       {isSelf && (role === 'member' || role === 'guest') && !isLeaving && (
@@ -55,16 +84,22 @@ function Machine({ machine, isSelf, role }: MachineProps) {
           Finish this task and leave
         </Action>
       )}
-    </li>
+    </div>
   );
 }
 
 function Space({ name, space }: { name: string; space: MachineLine['memory'] }) {
-  const { offered = Number.POSITIVE_INFINITY, needed = 0 } = space;
-  if (spaceText(space) === '') return null;
+  const { offered, used, needed } = space;
+  const parts = [
+    used !== undefined && `quantd uses ${bytesText(used)}`,
+    offered !== undefined && `it may take ${bytesText(offered)}`,
+    needed !== undefined && `the run needs at least ${bytesText(needed)}`,
+  ].filter((text) => text !== false);
+  if (parts.length === 0) return null;
+  const isShort = (needed ?? 0) > (offered ?? Number.POSITIVE_INFINITY);
   return (
-    <p class={needed > offered ? 'usage short' : 'usage'}>
-      <span>{name}</span> {spaceText(space)}
+    <p class={isShort ? 'usage short' : 'usage'}>
+      <span>{name}</span> {parts.join('; ')}
     </p>
   );
 }

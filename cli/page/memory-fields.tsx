@@ -1,6 +1,6 @@
 /** The computer that will run the file. It starts as this one, and the user may describe another. */
 
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { MemoryOptions } from '../../proto/reports/choice-options.ts';
 import { type Computer, usableRamBytes } from '../../proto/reports/computer.ts';
 import { SettledInput } from './fields.tsx';
@@ -29,34 +29,61 @@ const CONTEXTS = [2, 4, 8, 16, 32, 64, 128].map((count) => count * 1024);
 const GB_MIN = 0.01;
 const GB_MAX = 8192;
 
+/** The bytes of a size such as `16` or `7,5 GB`; 0 for an empty text, and undefined for any other. */
+export function parseGigabytes(text: string | undefined): number | undefined {
+  const size = Number(text?.replace(',', '.').replace(/ *(gi?b?)?\s*$/i, ''));
+  return size === 0 || (size >= GB_MIN && size <= GB_MAX) ? Math.round(size * GIB) : undefined;
+}
+
 interface MemoryFieldsProps {
   readonly computer: Computer;
   readonly target: Target;
   /** The context of the last answer. */
   readonly context: number;
   readonly onEdit: () => void;
+  /** Reports whether a field has no usable number. */
+  readonly onInvalid: (isInvalid: boolean) => void;
   readonly onChange: (target: Target) => void;
 }
 
-export function MemoryFields({ computer, target, context, onEdit, onChange }: MemoryFieldsProps) {
+export function MemoryFields(props: MemoryFieldsProps) {
+  const { computer, target, context, onEdit, onInvalid, onChange } = props;
+  /** What the user has typed into a field, if it is not a size. */
+  const [wrong, setWrong] = useState<{ ram?: string | undefined; card?: string | undefined }>({});
+  const isInvalid = wrong.ram !== undefined || wrong.card !== undefined;
+  useEffect(() => {
+    onInvalid(isInvalid);
+    return () => onInvalid(false);
+  }, [isInvalid]);
   const detected = toTarget(computer);
   const isChanged =
     target.ramBytes !== detected.ramBytes || target.vramBytes !== detected.vramBytes;
   const tokens = target.context ?? context;
   const contexts = [...new Set([...CONTEXTS, tokens])].sort((a, b) => a - b);
-  const changeRam = (ramBytes: number): void => {
-    const usableBytes = ramBytes === computer.ramBytes ? computer.usableBytes : undefined;
-    onChange({ ...target, ramBytes, usableBytes });
+  const reset = (): void => {
+    // The button is about to disappear.
+    document.getElementById('ram')?.focus();
+    setWrong({});
+    onChange({ ...detected, context: target.context });
   };
   const lacksSize = computer.unknownCard !== undefined && target.vramBytes === 0;
   return (
     <div class="memory">
       <div class="fields">
-        <SizeField label="RAM" bytes={target.ramBytes} onEdit={onEdit} onChange={changeRam} />
+        <SizeField
+          label="RAM"
+          bytes={target.ramBytes}
+          wrongText={wrong.ram}
+          onEdit={onEdit}
+          onWrong={(ram) => setWrong((old) => ({ ...old, ram }))}
+          onChange={(ramBytes) => onChange({ ...target, ramBytes })}
+        />
         <SizeField
           label="Graphics card"
           bytes={target.vramBytes}
           isOptional
+          wrongText={wrong.card}
+          onWrong={(card) => setWrong((old) => ({ ...old, card }))}
           onEdit={onEdit}
           onChange={(vramBytes) => onChange({ ...target, vramBytes })}
         />
@@ -75,6 +102,11 @@ export function MemoryFields({ computer, target, context, onEdit, onChange }: Me
           </select>
         </div>
       </div>
+      {isInvalid && (
+        <p class="short small" role="alert">
+          Enter a number of GB, such as 16.
+        </p>
+      )}
       {lacksSize && (
         <p class="short small" role="status">
           How much memory does your graphics card ({computer.unknownCard}) have? Enter it above, or
@@ -83,12 +115,8 @@ export function MemoryFields({ computer, target, context, onEdit, onChange }: Me
       )}
       <p class="quiet small">
         {detectedText(computer)}{' '}
-        {isChanged ? (
-          <button
-            type="button"
-            class="link"
-            onClick={() => onChange({ ...detected, context: target.context })}
-          >
+        {isChanged || isInvalid ? (
+          <button type="button" class="link" onClick={reset}>
             Use these
           </button>
         ) : (
@@ -114,24 +142,28 @@ interface SizeFieldProps {
   readonly bytes: number;
   /** Whether an empty field stands for 0. */
   readonly isOptional?: boolean;
+  readonly wrongText: string | undefined;
+  readonly onWrong: (text: string | undefined) => void;
   readonly onEdit: () => void;
   readonly onChange: (bytes: number) => void;
 }
 
-function SizeField({ label, bytes, isOptional = false, onEdit, onChange }: SizeFieldProps) {
+function SizeField(props: SizeFieldProps) {
+  const { label, bytes, isOptional = false, wrongText, onEdit, onWrong, onChange } = props;
   const id = label.toLowerCase().replace(' ', '-');
-  const [typed, setTyped] = useState<{ text: string; bytes: number; isValid: boolean }>();
-  const current = typed?.bytes === bytes ? typed : undefined;
-  const value = current?.text ?? (bytes === 0 ? '' : String(gigabytes(bytes)));
+  const [typed, setTyped] = useState<{ text: string; bytes: number }>();
+  const rounded = bytes === 0 ? '' : String(gigabytes(bytes));
+  const value = wrongText ?? (typed?.bytes === bytes ? typed.text : rounded);
   const settle = (text: string): void => {
-    const size = Number(text.replace(',', '.').replace(/ *(gi?b?)?\s*$/i, ''));
-    const isValid = (size >= GB_MIN && size <= GB_MAX) || (isOptional && size === 0);
+    const size = parseGigabytes(text);
+    const isValid = size !== undefined && (size > 0 || isOptional);
     // The field shows a detected size rounded.
-    const next = isValid && text !== value ? Math.round(size * GIB) : bytes;
-    setTyped({ text, bytes: next, isValid });
+    const next = isValid && text !== rounded ? size : bytes;
+    setTyped(isValid ? { text, bytes: next } : undefined);
+    onWrong(isValid ? undefined : text);
     onChange(next);
   };
-  const isInvalid = current?.isValid === false;
+  const isInvalid = wrongText !== undefined;
   return (
     <div class="field">
       <label for={id}>{label}</label>
@@ -150,11 +182,6 @@ function SizeField({ label, bytes, isOptional = false, onEdit, onChange }: SizeF
         />
         <span id={`${id}-unit`}>GB</span>
       </div>
-      {isInvalid && (
-        <p class="short small" role="alert">
-          Enter a number, such as 16.
-        </p>
-      )}
     </div>
   );
 }

@@ -1,24 +1,25 @@
 /** The first step: names a model, and says what it is or what keeps quantd from reading it. */
 
 import { useEffect } from 'preact/hooks';
-import type { ChoiceReport } from '../../proto/reports/choice.ts';
-import { Action } from './action.tsx';
-import { Fault } from './fault.tsx';
+import type { CompleteChoice } from '../../proto/reports/choice.ts';
 import { SettledInput } from './fields.tsx';
-import { Icon, Spinner } from './icon.tsx';
 import { Picker } from './picker.tsx';
-import { TokenField } from './token-field.tsx';
-import { type Failure, listModelFacts, needsBase, needsToken } from './wording.ts';
+import { Action } from './shared/action.tsx';
+import { Fault } from './shared/fault.tsx';
+import { Icon, Spinner } from './shared/icon.tsx';
+import { hasRemedy } from './shared/remedies.tsx';
+import type { Failure } from './shared/sentences.ts';
+import { listModelFacts } from './wording.ts';
 
 export interface ModelName {
   readonly source: string;
-  /** Of an adapter. */
-  readonly base: string;
+  /** Of an adapter. It is empty while its field is shown but not filled in. */
+  readonly base: string | undefined;
 }
 
 interface ModelStepProps {
   readonly model: ModelName;
-  readonly report: ChoiceReport | undefined;
+  readonly report: CompleteChoice | undefined;
   readonly fault: Failure | undefined;
   readonly hasToken: boolean;
   /** Whether nothing stands above the form. */
@@ -35,7 +36,7 @@ export function ModelStep(props: ModelStepProps) {
   const { model, report, fault, hasToken, onEdit, onChange, onRetry } = props;
   const { source, base } = model;
   const setSource = (text: string): void =>
-    onChange({ source: text.trim(), base: text.trim() === source ? base : '' });
+    onChange({ source: text.trim(), base: text.trim() === source ? base : undefined });
   const retry = (): void => {
     // The control that has the focus is about to disappear.
     focusSource();
@@ -71,18 +72,15 @@ export function ModelStep(props: ModelStepProps) {
           />
         )}
       </div>
-      {fault && (
-        <Fault fault={fault}>
-          {needsToken(fault) && <TokenField onSaved={retry} />}
-          <div class="buttons">
-            <button type="button" onClick={retry}>
-              Try again
-            </button>
-          </div>
-        </Fault>
+      {fault && <Fault fault={fault} onRetry={retry} retryText="Try again" />}
+      {report?.encoders === 'dropped' && !fault && (
+        <p class="caveat">
+          The original also reads images or sound. quantd cannot convert that part, so the file will
+          read only text.
+        </p>
       )}
-      {(base !== '' || (fault && needsBase(fault))) && (
-        <BaseField base={base} onChange={(text) => onChange({ source, base: text.trim() })} />
+      {(base !== undefined || hasRemedy(fault, 'base')) && (
+        <BaseField base={base ?? ''} onChange={(text) => onChange({ source, base: text.trim() })} />
       )}
       {hasToken && (
         <div class="buttons small">
@@ -102,7 +100,7 @@ const isPath = (source: string): boolean => /^([/\\~.]|[a-z]:[/\\])/i.test(sourc
 
 interface AboutProps {
   readonly source: string;
-  readonly report: ChoiceReport | undefined;
+  readonly report: CompleteChoice | undefined;
   readonly onExample: () => void;
 }
 

@@ -6,15 +6,23 @@
 
 import { useRef, useState } from 'preact/hooks';
 import type { PageSetup, ResolvedModel } from '../../proto/page/answers.ts';
-import type { PageChoice } from '../../proto/page/requests.ts';
-import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import type { PageChoice, PageMemory } from '../../proto/page/requests.ts';
+import type { CompleteChoice } from '../../proto/reports/choice.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
 import { countedText } from '../format.ts';
-import { MemoryFields, type Target, toMemoryOptions, toTarget } from './memory-fields.tsx';
+import {
+  MemoryFields,
+  parseGigabytes,
+  type Target,
+  toMemoryOptions,
+  toTarget,
+} from './memory-fields.tsx';
 import { type ModelName, ModelStep } from './model-step.tsx';
-import { findLine, useCommand } from './requests.tsx';
+import { changeForm, type Form, useForm } from './shared/form-address.tsx';
+import { findLine, post, useCommand } from './shared/requests.tsx';
 import { findRecommended, SizeStep } from './size-step.tsx';
 import { StartStep } from './start-step.tsx';
+import { GIB } from './wording.ts';
 
 interface NewFileProps {
   readonly overview: Overview;
@@ -28,10 +36,8 @@ interface Choice {
   readonly name: ModelName;
   readonly target: Target;
   readonly model: ResolvedModel;
-  readonly report: ChoiceReport;
+  readonly report: CompleteChoice;
 }
-
-const NO_MODEL: ModelName = { source: '', base: '' };
 
 /** The last answer for this model stays while another memory is looked up, so that its fields do not disappear. */
 function useChoice(name: ModelName, target: Target | undefined, attempt: number) {
@@ -43,26 +49,56 @@ function useChoice(name: ModelName, target: Target | undefined, attempt: number)
   const output = useCommand('choose', request, attempt);
   const [model, report] = [findLine(output, 'resolved'), findLine(output, 'choice')];
   const last = useRef<Choice>(undefined);
-  if (last.current?.name.source !== source || last.current.name.base !== base)
+  if (
+    last.current?.name.source !== source ||
+    (last.current.name.base || undefined) !== (base || undefined)
+  )
     last.current = undefined;
   if (model && report && target) last.current = { name, target, model, report };
   return { choice: last.current, fault: output.fault, isCurrent: report !== undefined };
 }
 
+/** The fields in the address count first, then what the user has entered last, and then what was detected. */
+function findTarget(form: Form, setup: PageSetup | undefined, onSaved: () => void) {
+  if (setup === undefined) return { target: undefined, setTarget: () => undefined };
+  const { computer, memory } = setup;
+  const detected = toTarget(computer);
+  const ramBytes = parseGigabytes(form.ram) || memory.ramBytes || detected.ramBytes;
+  const target: Target = {
+    ramBytes,
+    usableBytes: ramBytes === detected.ramBytes ? detected.usableBytes : undefined,
+    vramBytes: parseGigabytes(form.card) ?? memory.vramBytes ?? detected.vramBytes,
+    context: /^[1-9]\d{0,7}$/.test(form.context ?? '') ? Number(form.context) : memory.context,
+  };
+  const setTarget = ({ ramBytes, vramBytes, context }: Target): void => {
+    changeForm({
+      ram: `${ramBytes / GIB}`,
+      card: `${vramBytes / GIB}`,
+      context: context?.toString(),
+    });
+    const entered: PageMemory = {
+      ramBytes: ramBytes === detected.ramBytes ? undefined : ramBytes,
+      vramBytes: vramBytes === detected.vramBytes ? undefined : vramBytes,
+      context,
+    };
+    void post('memory', entered).then(onSaved);
+  };
+  return { target, setTarget };
+}
+
 export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFileProps) {
-  const [name, setName] = useState(NO_MODEL);
-  const [edited, setEdited] = useState<Target>();
-  const [picked, setPicked] = useState<{ report: ChoiceReport; type: string }>();
-  const [folder, setFolder] = useState('');
+  const form = useForm();
+  const name: ModelName = { source: form.model ?? '', base: form.base };
   const [isEditing, setEditing] = useState(false);
+  const [isInvalid, setInvalid] = useState(false);
   const [attempt, setAttempt] = useState(0);
-  const target = edited ?? (setup && toTarget(setup.computer));
+  const { target, setTarget } = findTarget(form, setup, onSetupChange);
   const { choice, fault, isCurrent } = useChoice(name, target, attempt);
   const report = choice?.report;
-  // Each new answer starts with its own recommendation.
-  const wanted =
-    picked?.report === report ? picked?.type : report && findRecommended(report)?.ftype;
-  const type = report?.types.find(({ ftype }) => ftype === wanted);
+  const findType = (wanted: string | undefined) =>
+    report?.types.find(({ ftype }) => ftype === wanted);
+  const type = findType(form.type) ?? findType(report && findRecommended(report)?.ftype);
+  const jobs = type && report?.jobs[type.ftype];
   const isOutdated = isEditing || !isCurrent;
   const onEdit = (): void => setEditing(true);
   const settle =
@@ -71,12 +107,15 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
       setEditing(false);
       set(value);
     };
+  const setName = ({ source, base }: ModelName): void =>
+    changeForm({ model: source || undefined, base });
   const retry = (): void => {
     setAttempt(attempt + 1);
     onSetupChange();
   };
   const finish = (run: number): void => {
-    setName(NO_MODEL);
+    changeForm({ model: undefined });
+    onSetupChange();
     onStarted(run);
   };
   return (
@@ -99,26 +138,27 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
           target={choice.target}
           selected={type}
           isOutdated={isOutdated}
-          onSelect={(type) => setPicked({ report: choice.report, type })}
+          isInvalid={isInvalid}
+          onSelect={(type) => changeForm({ type })}
+          onContext={(context) => setTarget({ ...target, context })}
         >
           <MemoryFields
             computer={setup.computer}
             target={target}
             context={choice.report.context}
             onEdit={onEdit}
-            onChange={settle(setEdited)}
+            onInvalid={setInvalid}
+            onChange={settle(setTarget)}
           />
         </SizeStep>
       )}
-      {setup && choice && type && (
+      {setup && choice && type && jobs && !isInvalid && (
         <StartStep
-          {...{ type, isOutdated }}
-          report={choice.report}
+          {...{ type, jobs, isOutdated }}
+          hasMmproj={choice.report.encoders === 'kept'}
           model={choice.model}
-          context={choice.target.context}
-          folder={folder || setup.folder}
+          folder={form.folder || setup.folder}
           caveats={listCaveats(overview)}
-          onFolder={setFolder}
           onStarted={finish}
         />
       )}

@@ -6,23 +6,25 @@
 
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { PageSetup, RunResult } from '../../proto/page/answers.ts';
-import type { Overview } from '../../proto/reports/overview.ts';
+import type { PageFailure, PageResult, PageSetup } from '../../proto/page/answers.ts';
+import type { ListedRun, Overview } from '../../proto/reports/overview.ts';
 import { headline } from '../views/overview-view.ts';
 import type { Lan } from './add-machine.tsx';
-import { Fault } from './fault.tsx';
+import { Attention } from './attention.tsx';
 import { Files, Tensors } from './files.tsx';
 import { Machines } from './machines.tsx';
 import { NewFile } from './new-file.tsx';
 import { useOverview } from './overview-stream.tsx';
-import { useResource } from './requests.tsx';
-import { EarlierResults } from './results.tsx';
+import { EarlierResults, LatestResult } from './results.tsx';
 import { NoCoordinator, Run, RunList } from './run.tsx';
+import { Fault } from './shared/fault.tsx';
+import { usePolled, useResource } from './shared/requests.tsx';
 
 // The old daemon finishes its tasks before the next one starts.
 const RESTART_MS_MAX = 60_000;
 
-function useLan(state: PageSetup['lan'] | undefined): Lan {
+function useLan(setup: PageSetup | undefined): Lan {
+  const state = setup?.lan;
   const [wanted, setWanted] = useState<PageSetup['lan']>();
   const [hasFailed, setFailed] = useState(false);
   useEffect(() => {
@@ -35,14 +37,20 @@ function useLan(state: PageSetup['lan'] | undefined): Lan {
     return () => window.clearTimeout(timer);
   }, [wanted, state]);
   const isSwitching = wanted !== undefined;
-  return { state, isSwitching, hasFailed: hasFailed && !isSwitching, onSwitch: setWanted };
+  return {
+    state,
+    hasCluster: setup?.hasCluster ?? false,
+    isSwitching,
+    hasFailed: hasFailed && !isSwitching,
+    onSwitch: setWanted,
+  };
 }
 
 function Page() {
   const { overview, isLost } = useOverview();
   const [setupVersion, setSetupVersion] = useState(0);
   const setup = useResource<PageSetup>('setup', `${isLost} ${setupVersion}`);
-  const lan = useLan(setup?.lan);
+  const lan = useLan(setup);
   const known = isLost ? undefined : overview;
   const title = known?.run ? `${headline(known.run)} · ${known.run.model} · quantd` : 'quantd';
   useEffect(() => {
@@ -89,29 +97,62 @@ function useFocusOnRun({ runs }: Overview): (run: number) => void {
   return setWanted;
 }
 
+/** The results and failures, read again whenever a run changes its state or the user acts on one. */
+function useOutcomes({ runs }: Overview) {
+  const [actions, setActions] = useState(0);
+  const version = `${actions} ${runs.map(({ run, state, since }) => [run, state, since])}`;
+  return {
+    results: usePolled<PageResult[]>('results', version) ?? [],
+    failures: useResource<PageFailure[]>('failures', version) ?? [],
+    onChange: () => setActions((count) => count + 1),
+  };
+}
+
 function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
-  const { run, runs, from, role, trouble } = overview;
-  const finished = runs.filter(({ state }) => state === 'done').map((line) => line.run);
-  const results = useResource<RunResult[]>('results', finished.join()) ?? [];
+  const { runs, from, role, trouble } = overview;
+  const { results, failures, onChange } = useOutcomes(overview);
   const onStarted = useFocusOnRun(overview);
-  const own = from === undefined ? runs.find((line) => line.run === run?.run) : undefined;
-  const latest = results.find((result) => result.run === own?.run);
-  const earlier = results.filter((result) => result !== latest);
-  const others = runs.filter((line) => line !== own && !results.some((r) => r.run === line.run));
+  const last = from === undefined ? runs.find((line) => line.run === overview.run?.run) : undefined;
+  const open = failures.filter(({ isDismissed }) => !isDismissed);
+  const needsAttention = (line: ListedRun): boolean => open.some(({ run }) => run === line.run);
+  // A failure that has been dismissed is only listed at the bottom.
+  const isDismissed = failures.some(
+    (one) => one.isDismissed && one.run === last?.run && one.since === last.since,
+  );
+  const [run, own] = isDismissed ? [] : [overview.run, last];
+  const latest = results.filter((result) => result.run === own?.run);
+  const earlier = results.filter((result) => !latest.includes(result));
+  const hasFailed = ({ lastImport, usage }: PageResult): boolean =>
+    lastImport?.state === 'failed' && usage !== undefined;
+  const listed = earlier.filter((result) => !hasFailed(result));
+  const others = runs.filter(
+    (line) => line !== own && !needsAttention(line) && !results.some((one) => one.run === line.run),
+  );
   const queue = others.filter(({ state }) => state === 'waits');
   return (
     <>
       {trouble && <Fault fault={trouble} />}
-      {run && <Run run={run} own={own} result={latest} />}
+      <Attention
+        failures={open.filter((line) => line.run !== own?.run)}
+        results={earlier.filter(hasFailed)}
+        onChange={onChange}
+      />
+      {run && (
+        <Run run={run} own={own} from={from} isRestarting={lan.isSwitching} onDismiss={onChange}>
+          {latest.map((result) => (
+            <LatestResult key={result.path} result={result} onChange={onChange} />
+          ))}
+        </Run>
+      )}
       {!run && role === 'member' && from === undefined && <NoCoordinator />}
       <RunList title="Queue" runs={queue.toReversed()} />
       <NewFile {...{ overview, setup, onSetupChange, onStarted }} />
-      {earlier.length > 0 && <EarlierResults results={earlier} />}
+      {listed.length > 0 && <EarlierResults results={listed} onChange={onChange} />}
       <div class="columns">
         <Machines overview={overview} lan={lan} />
         {run && run.outputs.length + run.tensors.length > 0 && (
           <div>
-            <Files run={run} />
+            <Files run={run} hasResults={latest.length > 0} />
             {run.tensors.length > 0 && <Tensors rows={run.tensors} />}
           </div>
         )}
@@ -124,7 +165,7 @@ function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
 function Lost() {
   return (
     <section class="run trouble" role="alert">
-      <p class="headline">The daemon does not answer</p>
+      <p class="headline">quantd does not answer</p>
       <p>
         It is too busy or has stopped, or this machine has left its cluster. If this page does not
         come back by itself, open quantd from the menu again, or run <code>quantd dashboard</code>.

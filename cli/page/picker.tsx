@@ -2,10 +2,10 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { FolderEntry, FolderListing } from '../../proto/page/answers.ts';
-import { Fault } from './fault.tsx';
-import { Icon } from './icon.tsx';
-import { post } from './requests.tsx';
-import type { Failure } from './wording.ts';
+import { Fault } from './shared/fault.tsx';
+import { Icon } from './shared/icon.tsx';
+import { post } from './shared/requests.tsx';
+import type { Failure } from './shared/sentences.ts';
 
 interface PickerProps {
   /** A source may also be a GGUF. */
@@ -15,8 +15,16 @@ interface PickerProps {
 }
 
 const TEXTS = {
-  source: { button: 'Browse…', title: 'Choose a checkpoint, an adapter or a GGUF' },
-  output: { button: 'Change…', title: 'Choose where to save the file' },
+  source: {
+    button: 'Browse…',
+    title: 'Choose a checkpoint, an adapter or a GGUF',
+    missing: 'This folder does not exist. The list shows the nearest one that does.',
+  },
+  output: {
+    button: 'Change…',
+    title: 'Choose where to save the file',
+    missing: 'This folder is new. quantd creates it when the run starts.',
+  },
 } as const;
 
 export function Picker(props: PickerProps) {
@@ -32,33 +40,41 @@ export function Picker(props: PickerProps) {
   );
 }
 
-function useListing(start: string | undefined) {
+function useListing(start: string | undefined, showsHidden: boolean) {
   const [listing, setListing] = useState<FolderListing>();
   const [fault, setFault] = useState<Failure>();
   const lastRequest = useRef(0);
   const open = async (path: string | undefined): Promise<void> => {
     const request = ++lastRequest.current;
-    const answer = await post<FolderListing>('folder', { path: path || undefined });
+    const answer = await post<FolderListing>('folder', { path: path || undefined, showsHidden });
     if (request !== lastRequest.current) return;
     setFault(answer.fault);
     if (answer.value) setListing(answer.value);
   };
-  useEffect(() => void open(start), []);
+  useEffect(() => void open(listing?.path ?? start), [showsHidden]);
   return { listing, fault, open: (path: string | undefined) => void open(path) };
 }
 
 function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClose: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const { listing, fault, open } = useListing(start);
+  const [showsHidden, setShowsHidden] = useState(false);
+  const { listing, fault, open } = useListing(start, showsHidden);
   // It may name a folder that does not exist yet.
   const [location, setLocation] = useState('');
-  useEffect(() => setLocation(listing?.path ?? ''), [listing]);
+  useEffect(() => setLocation(listing?.missing ?? listing?.path ?? ''), [listing]);
   useEffect(() => dialog.current?.showModal(), []);
   // Closing returns the focus to the button that has opened it.
   const close = (): void => dialog.current?.close();
   const pick = (path: string): void => {
     close();
     onPick(path);
+  };
+  const nameNewFolder = (): void => {
+    const parent = `${listing?.path ?? ''}/`.replace(/\/+$/, '/');
+    const field = dialog.current?.querySelector('input');
+    setLocation(`${parent}new-folder`);
+    field?.focus();
+    requestAnimationFrame(() => field?.setSelectionRange(parent.length, field.value.length));
   };
   const enter = ({ kind, path }: FolderEntry): void => {
     if (purpose === 'source' && kind === 'gguf') pick(path);
@@ -69,6 +85,9 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
       <h2 id="picker">{TEXTS[purpose].title}</h2>
       <Location text={location} parent={listing?.parent} onEdit={setLocation} onOpen={open} />
       {fault && <Fault fault={fault} />}
+      <p class="quiet small about-path" role="status">
+        {listing?.missing !== undefined && TEXTS[purpose].missing}
+      </p>
       <div class="browser">
         <ul class="places" aria-label="Drives">
           {listing?.places.map(({ name, path }) => (
@@ -83,6 +102,19 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
         <Entries listing={listing} hasFiles={purpose === 'source'} onEnter={enter} />
       </div>
       <div class="buttons end">
+        <label class="hidden-folders">
+          <input
+            type="checkbox"
+            checked={showsHidden}
+            onChange={(event) => setShowsHidden(event.currentTarget.checked)}
+          />
+          Show hidden folders
+        </label>
+        {purpose === 'output' && (
+          <button type="button" onClick={nameNewFolder}>
+            New folder
+          </button>
+        )}
         <button type="button" onClick={close}>
           Cancel
         </button>

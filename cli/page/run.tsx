@@ -1,7 +1,8 @@
 /** Shows the current run with its time left and bottleneck, the queue, and the runs that have not finished. */
 
-import type { RunResult } from '../../proto/page/answers.ts';
-import type { Overview, RunView } from '../../proto/reports/overview.ts';
+import type { ComponentChildren } from 'preact';
+import { step } from '../../proto/remedy.ts';
+import type { ListedRun, RunView } from '../../proto/reports/overview.ts';
 import { secondsText } from '../format.ts';
 import {
   headline,
@@ -10,49 +11,67 @@ import {
   machinesText,
   outputsText,
   sinceText,
-  stateLabel,
+  standingText,
 } from '../views/overview-view.ts';
-import { Action } from './action.tsx';
-import { Fault } from './fault.tsx';
-import { post } from './requests.tsx';
-import { LatestResult } from './results.tsx';
+import { Action } from './shared/action.tsx';
+import { Fault } from './shared/fault.tsx';
+import { Notes } from './shared/notes.tsx';
+import { post } from './shared/requests.tsx';
+import { capitalize, isForTerminal, toSentence } from './shared/sentences.ts';
 import { Speed } from './speed.tsx';
-import { TokenField } from './token-field.tsx';
-import { capitalize, type Failure, needsToken, rewordHint, toSentence } from './wording.ts';
-
-type Line = Overview['runs'][number];
 
 interface RunProps {
   readonly run: RunView;
   /** Its line, if it is a run of this machine. */
-  readonly own: Line | undefined;
-  readonly result: RunResult | undefined;
+  readonly own: ListedRun | undefined;
+  /** The machine that has the run, if that is another one. */
+  readonly from: string | undefined;
+  /** Whether the page is restarting the daemon, which pauses the run for a moment. */
+  readonly isRestarting: boolean;
+  readonly onDismiss: () => void;
+  /** Its results. */
+  readonly children: ComponentChildren;
 }
+
+const RESTING: Partial<Record<ListedRun['state'], string>> = {
+  stopped: 'it was cancelled: finished work is kept',
+  paused: 'quantd was stopped: finished work is kept',
+  'cut off': 'quantd was ended, or the computer was off: finished work is kept',
+};
 
 function findMood({ state, limit }: RunView): 'going' | 'done' | 'still' | 'trouble' {
   if (state === 'failed') return 'trouble';
   if (state === 'done') return 'done';
-  return state === 'runs' && limit?.kind !== 'stuck' ? 'going' : 'still';
+  return state === 'runs' && limit?.kind !== 'stuck' && limit?.kind !== 'hub' ? 'going' : 'still';
 }
 
-export function Run({ run, own, result }: RunProps) {
-  const { stage, speeds } = run;
+function reasonText(run: RunView): string | undefined {
+  if (run.limit?.kind === 'stuck') return `${run.limit.why}: add a machine below`;
+  const reason = RESTING[run.state] ?? limitText(run);
+  return reason !== undefined && isForTerminal(reason) ? undefined : reason;
+}
+
+export function Run({ run, own, from, isRestarting, onDismiss, children }: RunProps) {
+  const { stage, speeds, left, total } = run;
   const mood = findMood(run);
-  const [amount, limit] = [leftText(run), limitText(run)];
+  const amount = leftText(run);
+  const isInterrupted = isRestarting && mood === 'still';
+  const reason = isInterrupted ? 'the run continues in a moment' : reasonText(run);
+  const summary = isInterrupted ? 'restarting quantd' : headline(run);
   return (
     <section id={`run-${run.run}`} class={`run ${mood}`} aria-labelledby="run" tabIndex={-1}>
       <div class="head">
         <h2 id="run">
           {run.model} <span>{`· ${run.kind}, run ${run.run}`}</span>
         </h2>
-        {own && <RunAction line={own} isMain />}
+        {own && !isInterrupted && <RunActions line={own} onDismiss={onDismiss} isMain />}
       </div>
       <div class="body">
         <div>
-          <p class="headline">{capitalize(headline(run))}</p>
-          {amount && <Bar run={run} />}
+          <p class="headline">{capitalize(summary)}</p>
+          {amount && <progress value={total - left} max={total} aria-labelledby="left" />}
           {amount && <p id="left">{capitalize(amount)}</p>}
-          {limit && <p class="quiet">{toSentence(rewordHint(limit))}</p>}
+          {reason && <p class="quiet">{toSentence(reason)}</p>}
           {own && mood === 'going' && (
             <p class="quiet">You can close this page: the run continues.</p>
           )}
@@ -61,37 +80,23 @@ export function Run({ run, own, result }: RunProps) {
       </div>
       {/* The time left changes each second: a screen reader hears only of turns. */}
       <p class="unseen" role="status">
-        {`Run ${run.run}: ${mood === 'going' ? 'running' : headline(run)}`}
+        {`Run ${run.run}: ${mood === 'going' ? 'running' : summary}`}
       </p>
-      {run.fault && <RunFault fault={run.fault} line={own} />}
-      {result && <LatestResult key={result.run} result={result} />}
-      {run.notices.length > 0 && (
-        <ul class="notices" aria-label="Notices">
-          {run.notices.map((text) => (
-            <li key={text}>{capitalize(text)}</li>
-          ))}
-        </ul>
+      {own && <RunFault line={own} />}
+      {!own && run.fault && (
+        <Fault fault={{ ...run.fault, remedies: [step(`open the dashboard on ${from}`)] }} />
       )}
+      {children}
+      <Notes label="Notices" texts={run.notices} />
     </section>
   );
 }
 
-/** The token of a gated model is gone when the daemon has restarted. */
-function RunFault({ fault, line }: { fault: Failure; line: Line | undefined }) {
-  return (
-    <Fault fault={fault}>
-      {line?.mayContinue && needsToken(fault) && (
-        <TokenField onSaved={() => void post(`continue/${line.run}`)} />
-      )}
-    </Fault>
-  );
-}
-
-/** Of the whole run if the headline has its time left; otherwise of the stage. */
-function Bar({ run: { seconds, secondsLeft, left, total } }: { run: RunView }) {
-  if (secondsLeft === null)
-    return <progress value={total - left} max={total} aria-labelledby="left" />;
-  return <progress value={seconds} max={seconds + secondsLeft} aria-label="The whole run" />;
+function RunFault({ line: { run, state, source, fault, mayContinue } }: { line: ListedRun }) {
+  if (state !== 'failed' || fault === undefined) return null;
+  // The token of a gated model is gone when the daemon has restarted, so its field resumes the run.
+  const resume = mayContinue ? () => void post(`continue/${run}`) : undefined;
+  return <Fault fault={fault} source={source.replace(/^hf:/, '')} onRetry={resume} />;
 }
 
 export function NoCoordinator() {
@@ -105,19 +110,32 @@ export function NoCoordinator() {
   );
 }
 
-/** One button for both, which keeps the keyboard's focus. */
-function RunAction({ line, isMain }: { line: Line; isMain?: boolean }) {
-  const { run, state, mayContinue } = line;
+interface RunActionsProps {
+  readonly line: ListedRun;
+  readonly isMain?: boolean;
+  /** Absent where a failure is only listed. */
+  readonly onDismiss?: (() => void) | undefined;
+}
+
+/** One button resumes and cancels, which keeps the keyboard's focus. */
+function RunActions({ line: { run, state, mayContinue }, isMain, onDismiss }: RunActionsProps) {
   if (!mayContinue && state !== 'runs' && state !== 'waits') return null;
   const [verb, path] = mayContinue ? ['Resume', 'continue'] : ['Cancel', 'cancel'];
   return (
-    <Action path={`${path}/${run}`} label={`${verb} run ${run}`} isMain={isMain && mayContinue}>
-      {verb}
-    </Action>
+    <div class="buttons actions">
+      <Action path={`${path}/${run}`} label={`${verb} run ${run}`} isMain={isMain && mayContinue}>
+        {verb}
+      </Action>
+      {state === 'failed' && onDismiss && (
+        <Action path="dismiss" body={{ run }} label={`Dismiss run ${run}`} onAnswer={onDismiss}>
+          Dismiss
+        </Action>
+      )}
+    </div>
   );
 }
 
-export function RunList({ title, runs }: { title: string; runs: readonly Line[] }) {
+export function RunList({ title, runs }: { title: string; runs: readonly ListedRun[] }) {
   if (runs.length === 0) return null;
   return (
     <section aria-label={title}>
@@ -131,29 +149,31 @@ export function RunList({ title, runs }: { title: string; runs: readonly Line[] 
   );
 }
 
-function RunRow({ line }: { line: Line }) {
+/** A failure shows its remedies while it needs attention, and afterwards only its cause. */
+export function RunRow({ line, onDismiss }: Omit<RunActionsProps, 'isMain'>) {
   const { run, state, kind, source, since, seconds, why, fault, machines } = line;
-  const failure = state === 'failed' ? fault : undefined;
   const took = seconds > 0 ? `, took ${secondsText(seconds)}` : '';
+  const failure = onDismiss ? undefined : fault?.what;
+  const reason = state === 'failed' ? failure : (RESTING[state] ?? why);
+  const outputs = outputsText({ types: line.types }) + (line.best ? ', best file' : '');
   return (
     <li id={`run-${run}`} tabIndex={-1}>
       <div class="head">
         <div>
           <h3>
-            {source.replace(/^hf:/, '')} <span>{`· ${kind}${outputsText(line)}`}</span>
+            {source.replace(/^hf:/, '')} <span>{`· ${kind}${outputs}`}</span>
           </h3>
           <p class="quiet">
             <span class={`state ${state === 'cut off' ? 'failed' : state}`}>
-              {stateLabel(state)}
+              {standingText(state)}
             </span>
             {` run ${run}${machinesText(machines)}, ${sinceText(since)}${took}`}
-            {why !== null && !failure && ` · ${rewordHint(why)}`}
+            {reason && ` · ${reason}`}
           </p>
         </div>
-        <RunAction line={line} />
+        <RunActions line={line} onDismiss={onDismiss} />
       </div>
-      {failure && line.mayContinue && <RunFault fault={failure} line={line} />}
-      {failure && !line.mayContinue && <p class="quiet small">{why}</p>}
+      {onDismiss && <RunFault line={line} />}
     </li>
   );
 }

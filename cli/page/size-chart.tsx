@@ -191,10 +191,14 @@ function Points({ report, types, selected, onSelect, scale }: ChartProps & { sca
       ? []
       : { type, error, x: scale.x(type.bytes), y: y(Math.min(error, POINT_ERROR_MAX)) };
   });
+  // A type that is larger and worse than another would make the line zigzag.
+  const frontier = points.filter(
+    (point) => !points.some(({ x, error }) => x <= point.x && error < point.error),
+  );
   const chosen = points.find(({ type }) => type === selected);
   return (
     <>
-      <polyline points={points.map((point) => `${point.x},${point.y}`).join(' ')} />
+      <polyline points={frontier.map((point) => `${point.x},${point.y}`).join(' ')} />
       {chosen && <line class="drop" x1={chosen.x} x2={chosen.x} y1={chosen.y} y2={y(0)} />}
       {points.map(({ type, error, ...at }) => (
         // biome-ignore lint/a11y/noStaticElementInteractions: the radio buttons below the chart do the same

@@ -7,10 +7,12 @@ import {
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
 import { bytesText } from '../../proto/sizes.ts';
-import { Icon } from './icon.tsx';
 import type { Target } from './memory-fields.tsx';
+import { Copy } from './shared/copy.tsx';
+import { Icon } from './shared/icon.tsx';
+import { Notes } from './shared/notes.tsx';
 import { SizeChart } from './size-chart.tsx';
-import { placementText, qualityText, toSentence } from './wording.ts';
+import { placementText, qualityText } from './wording.ts';
 
 interface SizeStepProps {
   readonly report: ChoiceReport;
@@ -18,6 +20,9 @@ interface SizeStepProps {
   readonly target: Target;
   readonly selected: TypeChoice | undefined;
   readonly isOutdated: boolean;
+  /** Whether a field has no usable number, so that the report is for another computer. */
+  readonly isInvalid: boolean;
+  readonly onContext: (tokens: number) => void;
   readonly onSelect: (type: string) => void;
   /** The fields for the memory. */
   readonly children: ComponentChildren;
@@ -28,11 +33,9 @@ export function findRecommended({ recommended, best }: ChoiceReport): TypeChoice
 }
 
 export function SizeStep(props: SizeStepProps) {
-  const { report, target, selected, isOutdated, onSelect, children } = props;
+  const { report, target, selected, isOutdated, isInvalid, onSelect, onContext, children } = props;
   const types = listDistinctTypes(report).toSorted((a, b) => a.bytes - b.bytes);
   const recommended = findRecommended(report)?.ftype;
-  // The others name options, for which this step has fields.
-  const notices = report.notices.filter((text) => !/--(vram|fits)|is VRAM/.test(text));
   return (
     <div class="step">
       <h3 class="step-title">What fits your computer</h3>
@@ -40,17 +43,19 @@ export function SizeStep(props: SizeStepProps) {
         <div class="side">
           {children}
           <div class="answer" role="status">
-            {selected ? <Selection report={report} type={selected} /> : <NoFit report={report} />}
+            {!isInvalid && selected && <Selection report={report} type={selected} />}
+            {!isInvalid && !selected && <NoFit report={report} />}
+            {!isInvalid && <ContextAdvice report={report} onContext={onContext} />}
           </div>
         </div>
-        <figure class="answer">
+        <figure class="answer" hidden={isInvalid}>
           <SizeChart {...{ report, target, types, selected, onSelect }} />
           <figcaption>
             These errors are typical. They were measured on {report.typical[0]?.model}, not on this
             model.{!report.isCalibrated && ' quantd cannot calibrate it, so expect more.'}
           </figcaption>
         </figure>
-        <fieldset class="types answer">
+        <fieldset class="types answer" hidden={isInvalid}>
           <legend class="unseen">File size</legend>
           {types.map((type) => (
             <label key={type.ftype} class={type.fits ? undefined : 'over'}>
@@ -75,14 +80,10 @@ export function SizeStep(props: SizeStepProps) {
           ))}
         </fieldset>
       </div>
-      {notices.length > 0 && (
+      {report.notices.length > 0 && (
         <details class="notices">
           <summary>Technical notes</summary>
-          <ul>
-            {notices.map((text) => (
-              <li key={text}>{toSentence(text)}</li>
-            ))}
-          </ul>
+          <Notes label="Technical notes" texts={report.notices} />
         </details>
       )}
     </div>
@@ -92,6 +93,17 @@ export function SizeStep(props: SizeStepProps) {
 function Selection({ report, type }: { report: ChoiceReport; type: TypeChoice }) {
   const recommended = findRecommended(report);
   const isRecommended = type.ftype === recommended?.ftype;
+  const source = [report.recommended, report.best].find((chosen) => chosen?.isSource);
+  if (source?.ftype === type.ftype) {
+    return (
+      <div class="verdict good">
+        <p class="eyebrow">Nothing to make</p>
+        <p class="figure">Your file already fits</p>
+        <p>{placementText(report, type)} Pick a smaller size if you want more speed.</p>
+        <Copy what="Run it with llama.cpp" line={source.run} />
+      </div>
+    );
+  }
   const quality = qualityText(report, type);
   const [mood, label] = isRecommended
     ? [/^(Weak|Poor)/.test(quality) ? 'weak' : 'good', 'Recommended']
@@ -125,16 +137,32 @@ function speedText(type: TypeChoice, recommended: TypeChoice | undefined): strin
 
 function NoFit({ report }: { report: ChoiceReport }) {
   const [smallest] = report.types.toSorted((a, b) => a.bytes - b.bytes);
-  const fitsShorter = report.notices.some((text) => text.includes('--fits-ctx'));
   return (
     <div class="verdict bad">
       <p class="eyebrow">Nothing fits</p>
       <p class="figure">Too little memory</p>
       <p>
-        {smallest && placementText(report, smallest).replace(/^It/, 'Even the smallest file')}{' '}
-        {fitsShorter ? 'It fits with a context of 2k tokens. Otherwise, take' : 'Take'} a smaller
+        {smallest && placementText(report, smallest, 'Even the smallest file')} Take a smaller
         model, or enter the sizes of a larger computer.
       </p>
     </div>
   );
+}
+
+function ContextAdvice({ report, onContext }: Pick<SizeStepProps, 'report' | 'onContext'>) {
+  const offer = (text: string, tokens: number) => (
+    <p key={text} class="caveat">
+      {text}{' '}
+      <button type="button" class="link" onClick={() => onContext(tokens)}>
+        Use {tokens} tokens
+      </button>
+    </p>
+  );
+  return report.advice.map((advice) => {
+    if (advice.kind === 'trained-context')
+      return offer('The model was not trained for such a long context.', advice.tokens);
+    if (advice.kind === 'shorter-context' && report.best === undefined)
+      return offer(`${advice.ftype} fits with a shorter context.`, advice.tokens);
+    return null;
+  });
 }

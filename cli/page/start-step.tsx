@@ -1,59 +1,46 @@
 /** The last step: compares the quick and the best file, shows the command, and starts it. */
 
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
+import { findDefect } from '../../proto/defects.ts';
 import type { ResolvedModel } from '../../proto/page/answers.ts';
 import { commandLine, quantizeCommand } from '../../proto/page/commands.ts';
 import type { PageJob } from '../../proto/page/requests.ts';
-import type { ChoiceReport, TypeChoice } from '../../proto/reports/choice.ts';
-import {
-  canImprove,
-  cardOptions,
-  fillingOptions,
-  type OutputOptions,
-  quickOptions,
-  sizedOptions,
-} from '../../proto/reports/choice-options.ts';
-import { Copy } from './copy.tsx';
+import type { TypeChoice, TypeJobs } from '../../proto/reports/choice.ts';
+import type { OutputOptions } from '../../proto/reports/choice-options.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import { CostCard, type Effort, isBlocked } from './cost-card.tsx';
-import { Fault } from './fault.tsx';
 import { SettledInput } from './fields.tsx';
-import { Spinner } from './icon.tsx';
 import { Picker } from './picker.tsx';
-import { findLine, type Output, runCommand, useCommand } from './requests.tsx';
-import { findRecommended } from './size-step.tsx';
-import { type Failure, remedySentence, toSentence } from './wording.ts';
+import { Copy } from './shared/copy.tsx';
+import { Fault } from './shared/fault.tsx';
+import { changeForm, listAllowed, useForm } from './shared/form-address.tsx';
+import { Spinner } from './shared/icon.tsx';
+import { Notes } from './shared/notes.tsx';
+import { hasRemedy } from './shared/remedies.tsx';
+import { findLine, type Output, runCommand, useCommand } from './shared/requests.tsx';
+import type { Failure } from './shared/sentences.ts';
+import { toFailure } from './wording.ts';
 
 interface StartStepProps {
-  readonly report: ChoiceReport;
+  readonly jobs: TypeJobs;
+  readonly hasMmproj: boolean;
   readonly model: ResolvedModel;
   readonly type: TypeChoice;
-  readonly context: number | undefined;
   readonly folder: string;
   /** Whether the fields above have changed since the report. */
   readonly isOutdated: boolean;
   /** What the user should know about when and where the run executes. */
   readonly caveats: readonly string[];
-  readonly onFolder: (folder: string) => void;
   readonly onStarted: (run: number) => void;
 }
 
-/** The mix that `quantd choose` prints beside this type; undefined if it would print none. */
-function findBestOptions({ report, type, context }: StartStepProps): OutputOptions | undefined {
-  if (!canImprove(report, type.ftype)) return undefined;
-  const sized = sizedOptions(report, type.ftype, context);
-  if (type.ftype !== findRecommended(report)?.ftype) return sized;
-  if (type.ftype === report.best?.ftype) return report.mix && fillingOptions(report, context);
-  return report.recommendedMix && sized;
-}
-
-function usePlans(props: StartStepProps, attempt: number) {
-  const { report, model, type, context, folder } = props;
+function usePlans({ jobs, model, folder }: StartStepProps, allowed: string[], attempt: number) {
+  const allow = allowed.length > 0 ? allowed : undefined;
   const toJob = (output: OutputOptions): PageJob => {
-    return { source: model.source, base: model.base, output, folder };
+    return { source: model.source, base: model.base, output, allow, folder };
   };
-  const bestOptions = findBestOptions(props);
-  const bestJob = bestOptions && toJob(bestOptions);
-  const quickJob = toJob({ ...quickOptions(report, type.ftype), ...cardOptions(report, context) });
+  const bestJob = jobs.best && toJob(jobs.best);
+  const quickJob = toJob(jobs.quick);
   const bestPlan = useCommand('plan', bestJob, attempt);
   // Each dry run times this machine, so two at once would distort each other.
   const quickPlan = useCommand('plan', !bestJob || bestPlan.isOver ? quickJob : undefined, attempt);
@@ -64,19 +51,22 @@ function usePlans(props: StartStepProps, attempt: number) {
 }
 
 export function StartStep(props: StartStepProps) {
-  const { folder, isOutdated, caveats, onFolder, onStarted } = props;
-  const [wanted, setWanted] = useState<Effort>('best');
+  const { folder, isOutdated, caveats, onStarted } = props;
+  const form = useForm();
+  const allowed = listAllowed(form);
+  const setWanted = (effort: Effort): void => changeForm({ effort });
   const [attempt, setAttempt] = useState(0);
   const [isEditing, setEditing] = useState(false);
-  const { quick, best } = usePlans(props, attempt);
-  const chosen = wanted === 'best' && best ? best : quick;
+  const { quick, best } = usePlans(props, allowed, attempt);
+  const chosen = form.effort !== 'quick' && best ? best : quick;
   const { plan } = chosen;
+  const size = `${bytesText(props.type.bytes)}${props.hasMmproj ? ', and an mmproj file' : ''}`;
   // The shown command needs an absolute path: its quotes would keep a shell from expanding `~`.
   const job = { ...chosen.job, folder: findLine((best ?? quick).plan, 'folder')?.path ?? folder };
   const isEstimated = findLine(plan, 'estimate') !== undefined;
   const setFolder = (text: string): void => {
     setEditing(false);
-    onFolder(text.trim());
+    changeForm({ folder: text.trim() || undefined });
   };
   return (
     <div class="step">
@@ -86,6 +76,7 @@ export function StartStep(props: StartStepProps) {
         <CostCard
           effort="quick"
           title="Quick file"
+          size={size}
           plan={quick.plan}
           isSelected={chosen === quick}
           onSelect={setWanted}
@@ -96,13 +87,12 @@ export function StartStep(props: StartStepProps) {
           <CostCard
             effort="best"
             title="Best file"
+            size={size}
             plan={best.plan}
             isSelected={chosen === best}
             onSelect={setWanted}
           >
-            Fitted to this model, for less error{' '}
-            {best.job.output.type ? 'at the same size' : 'in the same memory'}. It ends with a
-            measured score.
+            Fitted to this model, for less error at the same size. It ends with a measured score.
           </CostCard>
         )}
       </fieldset>
@@ -127,6 +117,16 @@ export function StartStep(props: StartStepProps) {
           onStarted={onStarted}
         />
       </div>
+      {job.folder !== folder && <p class="quiet small about-path">The file goes to {job.folder}</p>}
+      {allowed.length > 0 && (
+        <p class="caveat">
+          You have accepted that {allowed.map((code) => findDefect(code)?.what).join(', and that ')}
+          .{' '}
+          <button type="button" class="link" onClick={() => changeForm({ allow: undefined })}>
+            Undo
+          </button>
+        </p>
+      )}
       {caveats.map((text) => (
         <p key={text} class="caveat">
           {text}
@@ -147,20 +147,16 @@ function quickText({ type }: StartStepProps, hasBest: boolean): string {
 }
 
 function Obstacles({ plan, onRetry }: { plan: Output; onRetry: () => void }) {
-  const shortages = (findLine(plan, 'estimate')?.faults ?? []).map(({ remedies, ...fault }) => {
-    return { ...fault, hint: remedies.map(remedySentence).join(' Or: ') || fault.hint };
-  });
-  const faults = plan.fault ? [plan.fault] : shortages;
-  return faults.map((fault, at) => (
-    <Fault key={fault.what} fault={fault}>
-      {at === faults.length - 1 && (
-        <div class="buttons">
-          <button type="button" onClick={onRetry}>
-            Check again
-          </button>
-        </div>
-      )}
-    </Fault>
+  const faults = plan.fault
+    ? [plan.fault]
+    : (findLine(plan, 'estimate')?.faults ?? []).map(toFailure);
+  const { base } = useForm();
+  const needsBase = base === undefined && hasRemedy(plan.fault, 'base');
+  useEffect(() => {
+    if (needsBase) changeForm({ base: '' });
+  }, [needsBase]);
+  return faults.map((fault) => (
+    <Fault key={fault.what} fault={fault} onRetry={onRetry} retryText="Check again" />
   ));
 }
 
@@ -171,14 +167,7 @@ function Basis({ plan }: { plan: Output }) {
     line.type === 'notice' && line.kind === undefined ? line.text : [],
   );
   const texts = [...notices, ...(basis ? [`the time is estimated ${basis.join('; ')}`] : [])];
-  if (texts.length === 0) return null;
-  return (
-    <ul class="notices" aria-label="About this estimate">
-      {texts.map((text) => (
-        <li key={text}>{toSentence(text)}</li>
-      ))}
-    </ul>
-  );
+  return <Notes label="About this estimate" texts={texts} />;
 }
 
 interface StartButtonProps {

@@ -1,60 +1,12 @@
-/** Words the command line's answers for a page, which has fields and buttons in place of options. */
+/** Words the figures of `choose` and of a dry run for the form. */
 
-import type { Remedy, RunEstimate } from '../../proto/events/estimate.ts';
-import type { FaultDetail } from '../../proto/fault.ts';
-import type { ChoiceReport, TypeChoice } from '../../proto/reports/choice.ts';
+import type { EstimateFault, Headroom, RunEstimate } from '../../proto/events/estimate.ts';
+import { type Remedy, remedies, step } from '../../proto/remedy.ts';
+import type { ChoiceReport, CompleteChoice, TypeChoice } from '../../proto/reports/choice.ts';
+import { usableRamBytes } from '../../proto/reports/computer.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { countText, durationText } from '../format.ts';
-import { remedyText } from '../views/estimate-view.ts';
-
-export interface Failure extends FaultDetail {
-  readonly code?: string;
-  readonly what: string;
-  readonly hint: string;
-}
-
-export function capitalize(text: string): string {
-  // Names of programs and files keep their spelling.
-  return /^(quantd|llama|\S*[./_]\S)/.test(text)
-    ? text
-    : text.replace(/^./, (c) => c.toUpperCase());
-}
-
-export function toSentence(text: string): string {
-  return `${capitalize(text)}${/[.?!]$/.test(text) ? '' : '.'}`;
-}
-
-const REWORDINGS: readonly (readonly [RegExp, string])[] = [
-  [/: (unset HF_TOKEN|HF_TOKEN=\S+)/, ''],
-  [/set HF_TOKEN(, or use --hub-token-file FILE)?/, 'enter an access token'],
-  [/; a stored login is sent only.*/, ''],
-  [/run the same command again/, 'try again'],
-  [/the same command continues.*/, 'finished work is kept'],
-  [/, or choose (a mirror|another) with --hub-url/, ''],
-  [
-    /add --overwrite to replace it, or choose another name/,
-    'choose another name, or remove that one',
-  ],
-  [
-    /.*--overwrite to replace the file.*/,
-    'move that file, or choose another folder: this page never replaces one',
-  ],
-  [
-    /^quantize and release work from its GGUF.*? do not\./,
-    'a quick file can still be made from its BF16 or F16 GGUF: paste the address of one.',
-  ],
-  [/another --out\b/, 'another folder'],
-  [/: --base ORG\/NAME, or --base DIR/, ''],
-];
-
-export function rewordHint(hint: string): string {
-  return REWORDINGS.reduce((text, [pattern, words]) => text.replace(pattern, words), hint);
-}
-
-/** The page offers a field for the option that a hint names. */
-export const needsToken = ({ hint }: Failure): boolean => hint.includes('HF_TOKEN');
-export const needsBase = ({ hint }: Failure): boolean => /(?<!leave out )--base\b/.test(hint);
-export const needsName = ({ hint }: Failure): boolean => hint.includes('another name');
+import { capitalize, type Failure } from './shared/sentences.ts';
 
 export const GIB: number = 1024 ** 3;
 
@@ -70,11 +22,18 @@ const USES = {
   reranker: 'reranker',
 } as const;
 
-export function listModelFacts({ use, elements, architecture, types }: ChoiceReport): string[] {
+export function listModelFacts({
+  use,
+  elements,
+  architecture,
+  types,
+  encoders,
+}: CompleteChoice): string[] {
   const hasExperts = types.some(({ expertsOnCpu }) => expertsOnCpu !== undefined);
   return [
     USES[use],
     `${countText(elements)} weights`,
+    ...(encoders === 'kept' ? ['reads images'] : []),
     ...(hasExperts ? ['mixture of experts'] : []),
     `${architecture} architecture`,
   ];
@@ -93,19 +52,33 @@ export function qualityText(report: ChoiceReport, type: TypeChoice): string {
 /** A line does not break between the number and its unit. */
 const sizeText = (bytes: number): string => bytesText(bytes).replace(' ', '\u00a0');
 
-export function placementText({ fitsBytes }: ChoiceReport, type: TypeChoice): string {
+/** The RAM of a computer that can give a model this much, as shops name it. */
+function enoughRamText(bytes: number): string {
+  const needed = bytes / usableRamBytes(GIB);
+  return `${needed < 1 ? needed.toPrecision(2) : Math.ceil(needed)}\u00a0GB of RAM would be enough`;
+}
+
+export function placementText(
+  { fitsBytes, gpu }: ChoiceReport,
+  type: TypeChoice,
+  subject = 'It',
+): string {
   const { offload, memoryBytes, fits } = type;
   if (offload === undefined) {
     const [needed, usable] = [sizeText(memoryBytes), sizeText(fitsBytes)];
     return fits
-      ? `It takes ${needed} of the ${usable} of RAM that a model can use.`
-      : `It needs ${needed} of RAM, and a model can use only ${usable}.`;
+      ? `${subject} takes ${needed} of the ${usable} of RAM that a model can use.`
+      : `${subject} needs ${needed} of RAM, and a model can use only ${usable} of this computer's. ${enoughRamText(memoryBytes)}.`;
   }
-  const ram = sizeText(offload.cpuBytes + offload.hostBytes);
-  if (!fits) return `It needs ${ram} of free RAM beside the card, which is more than there is.`;
+  const ramBytes = offload.cpuBytes + offload.hostBytes;
+  const ram = sizeText(ramBytes);
+  if (!fits) {
+    const usable = sizeText(gpu?.ramBytes ?? 0);
+    return `${subject} needs ${ram} of RAM beside the card, and a model can use only ${usable} of this computer's. ${enoughRamText(ramBytes)}.`;
+  }
   return offload.isSplit
-    ? `It fills the graphics card, and takes ${ram} of RAM beside it.`
-    : 'It runs entirely on the graphics card.';
+    ? `${subject} fills the graphics card, and takes ${ram} of RAM beside it.`
+    : `${subject} runs entirely on the graphics card.`;
 }
 
 // All machines share these stages; downloading and hashing do not get faster.
@@ -129,10 +102,37 @@ export function savingText({ seconds, aloneSeconds, stages }: RunEstimate): stri
   return `a second one saves up to ${durationText(most)}`;
 }
 
-export function remedySentence(remedy: Remedy): string {
-  if (remedy.kind === 'room')
-    return `Free ${bytesText(remedy.bytes)} on the folder's drive, or choose a folder on another drive.`;
-  if (remedy.kind === 'machine')
-    return `Add a machine with ${bytesText(remedy.diskBytes)} of free disk space and ${bytesText(remedy.ramBytes)} of RAM.`;
-  return `It fits with ${remedyText(remedy)}.`;
+/** A shortage that a dry run has found, with its amounts as remedies. */
+export function toFailure({ remedies: amounts, ...fault }: EstimateFault): Failure {
+  return { ...fault, remedies: amounts.flatMap(toRemedies) };
+}
+
+function toRemedies(remedy: Headroom): Remedy[] {
+  switch (remedy.kind) {
+    case 'room':
+      return [step(`free ${bytesText(remedy.bytes)} on the folder's drive`), remedies.folder];
+    case 'machine':
+      return [
+        step(
+          `another machine with ${bytesText(remedy.diskBytes)} of free disk space and ${bytesText(remedy.ramBytes)} of RAM would be enough`,
+        ),
+      ];
+    case 'ram':
+      return [step(`it fits if ${remedy.name} gives quantd ${bytesText(remedy.bytes)} of RAM`)];
+    case 'disk':
+      return [
+        step(`it fits if ${remedy.name} gives quantd ${bytesText(remedy.bytes)} more disk space`),
+      ];
+    case 'compute-here':
+      return [
+        {
+          kind: 'command',
+          purpose: 'to let this machine compute too',
+          line: 'quantd limits --threads default',
+        },
+      ];
+    case 'fewer-types':
+      // The form asks for one type.
+      return [];
+  }
 }

@@ -1,6 +1,7 @@
 /** Shows the answer of `quantd choose`: a table of types, and the commands that make the chosen ones. */
 
 import {
+  type ChoiceAdvice,
   type ChoiceReport,
   type ChosenType,
   type GpuChoice,
@@ -8,7 +9,7 @@ import {
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
 import type { Computer, GraphicsCard } from '../../proto/reports/computer.ts';
-import { bytesText } from '../../proto/sizes.ts';
+import { bytesText, sizeText } from '../../proto/sizes.ts';
 import { countText, secondsText, tableText, wrappedCommand } from '../format.ts';
 import { renderGpu, renderReserves } from './gpu-view.ts';
 
@@ -38,7 +39,8 @@ export function renderChoice(choice: Choice, computer: Computer | undefined): st
     ...renderMemory(choice, computer),
     '',
   ];
-  const notes = [...choice.notices.map((text) => `note     ${text}`), ...renderCard(choice)];
+  const texts = [...choice.notices, ...choice.advice.map(adviceText)];
+  const notes = [...texts.map((text) => `note     ${text}`), ...renderCard(choice)];
   if (choice.best !== undefined)
     return [...head, ...renderTable(choice), ...notes, '', ...renderAdvice(choice, choice.best)];
   return [
@@ -47,6 +49,21 @@ export function renderChoice(choice: Choice, computer: Computer | undefined): st
     ...renderMoreRam(choice),
     ...notes,
   ];
+}
+
+function adviceText(advice: ChoiceAdvice): string {
+  switch (advice.kind) {
+    case 'trained-context':
+      return `the model was trained for at most ${advice.tokens} tokens`;
+    case 'shorter-context':
+      return `with --fits-ctx ${advice.tokens}, ${advice.ftype} fits`;
+    case 'if-vram':
+      return `if this memory is VRAM, ${advice.ftype} fits too: llama.cpp keeps ${sizeText(advice.cpuBytes)} in RAM`;
+    case 'card-and-ram':
+      return 'a mixture of experts can use a graphics card and RAM together: give both sizes, as in --vram 8GB --fits 24GB';
+    case 'imatrix':
+      return 'quantd cannot compute an importance matrix for this model; without --imatrix, expect more loss than shown';
+  }
 }
 
 function renderCard({ detectedCard: card, unknownCard }: Choice): string[] {

@@ -7,7 +7,7 @@
 import type {
   EstimatedPeer,
   EstimateFault,
-  Remedy,
+  Headroom,
   RunEstimate,
 } from '../../proto/events/estimate.ts';
 import { streamText } from '../../proto/events/estimate.ts';
@@ -149,7 +149,7 @@ function renderFault({ code, what, why, hint, remedies }: EstimateFault): string
 }
 
 /** As the end of a sentence that starts with "with". */
-export function remedyText(remedy: Remedy): string {
+export function remedyText(remedy: Headroom): string {
   switch (remedy.kind) {
     case 'ram':
       return `--ram ${sizeOption(remedy.bytes)} on ${remedy.name}`;

@@ -30,6 +30,11 @@ export function stateLabel(state: string): string {
   return stateLabels.get(state) ?? state;
 }
 
+/** As `stateLabel`, in the words of a headline. */
+export function standingText(state: RunView['state']): string {
+  return state === 'runs' || state === 'done' ? stateLabel(state) : standings[state];
+}
+
 /** `, on nas and tower`; empty unless machines have a spread run. */
 export function machinesText(machines: readonly string[] = []): string {
   return machines.length === 0 ? '' : `, on ${machines.join(' and ')}`;
@@ -49,6 +54,7 @@ export function headline({ state, stage, seconds, secondsLeft, limit }: RunView)
   if (state === 'done') return `done in ${secondsText(seconds)}`;
   if (state !== 'runs') return standings[state];
   if (limit?.kind === 'stuck') return 'waiting for a worker';
+  if (limit?.kind === 'hub') return 'waiting for the hub';
   return secondsLeft === null ? stageLabels(stage) : `${secondsText(secondsLeft)} left`;
 }
 
@@ -65,6 +71,7 @@ export function leftText({ stage, left, total }: RunView): string | undefined {
 
 export function limitText({ limit, why }: RunView): string | undefined {
   if (limit?.kind === 'stuck') return `${limit.why}: quantd invite adds one`;
+  if (limit?.kind === 'hub') return limit.why;
   return limit ? `limited by ${limit.why}` : (why ?? undefined);
 }
 
@@ -73,7 +80,7 @@ export function whyText({ why, isLeaving }: MachineLine): string {
 }
 
 /** `1.00 GiB offered, 120 MiB used, at least 80.0 MiB needed`, as far as that is known. */
-export function spaceText(space: MachineLine['memory']): string {
+function spaceText(space: MachineLine['memory']): string {
   return (['offered', 'used', 'needed'] as const)
     .flatMap((key) => {
       const bound = key === 'needed' ? 'at least ' : '';
@@ -95,7 +102,7 @@ export function outputText({ state, bytes, bytesDone, machine }: OutputLine): st
     grows: `${stored} written`,
     unfinished: `${bytesText(bytes)}, unfinished`,
     verifying: `${bytesText(bytes)}, being verified`,
-    sealed: `${bytesText(bytes)}, verified and sealed`,
+    sealed: `${bytesText(bytes)}, finished`,
     given: bytesText(bytes),
   }[state];
   return machine === undefined ? text : `${text}, on ${machine}`;

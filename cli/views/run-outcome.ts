@@ -54,7 +54,7 @@ function warningsOf(event: RunEvent): RunWarning[] {
   }
   if (event.type === 'finding') return [{ level: 'warning', text: `${event.code} ${event.what}` }];
   // A wait is over when the run has ended.
-  if (event.type !== 'notice' || event.kind === 'detail' || event.kind === 'waiting') return [];
+  if (event.type !== 'notice' || (event.kind !== undefined && event.kind !== 'defect')) return [];
   return [{ level: event.kind === 'defect' ? 'warning' : 'note', text: event.text }];
 }
 

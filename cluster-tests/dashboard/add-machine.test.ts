@@ -25,16 +25,14 @@ const INNER_RELAY = `net.createServer((client) => {
   stream.pipeline(client, net.connect(process.argv[2], '127.0.0.1'), client, () => {});
 }).listen(process.argv[1], () => console.log('ready'))`;
 
+function runOn(host: Host, data: string, ...words: string[]) {
+  const [program = '', ...args] = [...host.prefix, process.execPath, launcher];
+  return promisify(execFile)(program, [...args, ...words, '--data', data]);
+}
+
 /** Runs `quantd dashboard` on the host, and makes its address work here. */
 async function serveDashboard(host: Host, data: string): Promise<string> {
-  const [program = '', ...args] = [...host.prefix, process.execPath, launcher];
-  const { stdout } = await promisify(execFile)(program, [
-    ...args,
-    'dashboard',
-    '--json',
-    '--data',
-    data,
-  ]);
+  const { stdout } = await runOn(host, data, 'dashboard', '--json');
   const url = new URL(JSON.parse(stdout).url);
   const socket = `${data}.sock`;
   const inner = host.spawn(process.execPath, ['-e', INNER_RELAY, socket, url.port], {
@@ -78,7 +76,12 @@ test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNo
 
     await press(page, 'Add a machine');
     await press(page, 'Open the port');
+    const cancel = page.getByRole('button', { name: /^Cancel the invite/ });
+    await cancel.click();
+    await cancel.waitFor({ state: 'detached' });
+    await page.getByRole('button', { name: 'Add a machine' }).click({ clickCount: 3 });
     const line = await readLine(page, 'If quantd is installed there');
+    expect(await cancel.count()).toBe(1);
     expect(await listLanPorts()).not.toEqual([]);
     await look(page, 'lan-invite');
 
@@ -96,6 +99,12 @@ test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNo
     await press(page, 'Close the port');
     await page.getByRole('listitem', { name: 'laptop' }).waitFor({ state: 'detached' });
     expect(await listLanPorts()).toEqual([]);
+
+    await sees(page, 'Machines that have joined are still members');
+    await look(page, 'port-closed');
+    await runOn(desk, data, 'revoke', 'laptop');
+    await page.reload();
+    await page.getByRole('heading', { name: 'Machines' }).waitFor();
     expect(complaints).toEqual([]);
   },
 );

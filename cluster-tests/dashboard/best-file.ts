@@ -58,7 +58,7 @@ export async function makeBestFile(
   await untilEstimated(page);
   await look(page, `${step}-choice`);
   const command = await readLine(page, 'The same in a terminal');
-  expect(command).toMatch(/^quantd quantize \S+ --fits [\d.]+MB --best --out \S+quantd-models$/);
+  expect(command).toMatch(/^quantd quantize \S+ --type \w+ --best --out \S+quantd-models$/);
   await page.getByRole('button', { name: /^Start/ }).click();
   await page.getByText('Measured quality').waitFor({ timeout: RUN_MS_MAX });
   await sees(page, /^\d+ % (less|more) error$/);

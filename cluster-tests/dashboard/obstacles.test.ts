@@ -84,10 +84,13 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
     const desk = await makeDesk();
     const page = await desk.open();
     await enter(page, 'Model', GATED_MODEL);
-    await sees(page, 'Accept its licence, then enter an access token.');
+    await sees(page, 'Accept its licence. Enter an access token below.');
     const link = page.getByRole('link', { name: 'Accept its licence' });
     expect(await link.getAttribute('href')).toBe(`${desk.hub.url}/${GATED_MODEL}`);
     await look(page, 'gated');
+    await enter(page, 'Access token', 'hf_wrong');
+    await sees(page, 'This token is not valid');
+    await look(page, 'wrong-token');
     await enter(page, 'Access token', 'hf_other');
     await sees(page, 'this account has no access yet');
     await press(page, 'Forget the token');
@@ -112,14 +115,14 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
       await withSmallDisk(desk.outputs, '128k', async () => {
         const page = await desk.open();
         await enter(page, 'Model', OPEN_MODEL);
-        await sees(page, /Free [\d.]+ [KM]iB on the folder's drive, or choose a folder on another/);
+        await sees(page, /Free [\d.]+ [KM]iB on the folder's drive. Or choose another folder/);
         expect(await startButton(page).isDisabled()).toBe(true);
         await look(page, 'small-disk');
 
         const taken = join(desk.home, 'Tiny-Chat-Q8_0.gguf');
         writeFileSync(taken, 'mine');
         await enter(page, 'Save in', '~');
-        await sees(page, 'this page never replaces one.');
+        await sees(page, 'Move that file away. Or choose another folder.');
         expect(await readLine(page, 'The same in a terminal')).toContain(`--out ${desk.home}`);
         expect(await startButton(page).isDisabled()).toBe(true);
         expect(readFileSync(taken, 'utf8')).toBe('mine');
@@ -149,11 +152,16 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
     await enter(page, 'Graphics card', '');
     await enter(page, 'RAM', '16');
     await sees(page, 'of the 12.0 GiB of RAM that a model can use');
-    expect(await readLine(page, 'The same in')).toContain('--fits 12GB --best');
+    expect(await readLine(page, 'The same in')).toMatch(/--type \w+ --best/);
+    const size = /A file of (.*)/.exec(await page.locator('.verdict').innerText())?.[1];
+    await page.locator('.cost', { hasText: 'Best file' }).getByText(`${size}`).waitFor();
     await look(page, 'mac');
 
     await enter(page, 'RAM', '8');
-    await sees(page, /Even the smallest file needs [\d.]+\sGiB of RAM/);
+    await sees(
+      page,
+      /Even the smallest file needs [\d.]+\sGiB of RAM.* \d+\sGB of RAM would be enough/,
+    );
     expect(await startButton(page).count()).toBe(0);
     await look(page, 'no-fit');
     await enter(page, 'RAM', 'lots');
@@ -188,7 +196,7 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
 
     const { status = expect.unreachable() } = (await findDaemon(desk.data)) ?? {};
     process.kill(status.pid, 'SIGKILL');
-    await sees(second, 'The daemon does not answer');
+    await sees(second, 'quantd does not answer');
     await look(second, 'lost');
     desk.hub.serve(await directoryRepository(CHECKPOINT, { name: OPEN_MODEL }));
     const obstacle = join(desk.outputs, 'Gated-Chat-Q8_0.gguf');
@@ -209,7 +217,6 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
     expect(await third.getByRole('button', { name: /^Resume/ }).count()).toBe(0);
 
     rmSync(join(desk.outputs, 'Tiny-Chat-Q8_0.gguf'));
-    await third.reload();
     await sees(third, 'moved or deleted');
     await look(third, 'earlier');
   });

@@ -54,7 +54,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     );
     const { page, complaints } = await openPage(browser, nas.data);
     await sees(page, 'Make a file that fits your computer');
-    await expectAll([[page, nas]], { machines: ['nas idle there is no run'] });
+    await expectAll([[page, nas]], { machines: ['nas idle ready for work'] });
 
     const args = ['quantize', SOURCE, '--type', 'Q4_K_M,Q8_0', '--out', at('secret'), '--json'];
     startRun(args, nas.data);
@@ -86,7 +86,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     ] as const;
 
     const giving = 'nas working coordinating the run';
-    const full = 'waiting its offered disk has no space for the next task (--disk)';
+    const full = 'waiting the disk space that it may use is too small for the next task';
     const half = await expectAll(both, { machines: [`<i>pi ${full}`, giving, `tower ${full}`] });
     expect(half.run).toMatchObject({ secondsLeft: null, limit: { kind: 'stuck' } });
     const { left = 0, total = 0, tensors = [] } = half.run ?? {};
@@ -121,17 +121,17 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
 
     await start('<i>pi', 'join', '--threads', '1', '--disk', '1GiB');
     await run.done;
-    const idle = ['<i>pi', 'nas', 'tower'].map((name) => `${name} idle there is no run`);
+    const idle = ['<i>pi', 'nas', 'tower'].map((name) => `${name} idle ready for work`);
     const done = await expectAll(both, { machines: idle, left: undefined });
     const sealed = { state: 'sealed', fitsGb: 1 };
     expect(done.run).toMatchObject({ state: 'done', outputs: [sealed, sealed] });
     await page.getByRole('img', { name: /^(\d+) of \1 tensors are done$/ }).waitFor();
-    expect(await page.getByText('verified and sealed').count()).toBe(2);
+    await expect.poll(() => page.getByText('read back and verified').count(), PATIENT).toBe(2);
 
     // A worker learns that a run has failed, but no path of its coordinator.
     await runQuantd(['quantize', at('secret/nothing'), '--type', 'Q8_0', '--out', at('x')], nas);
     await sees(page, /QD-\d{4}/);
-    await sees(far.page, 'on nas: quantd attach 2');
+    await sees(far.page, 'Open the dashboard on nas.');
     expect(JSON.stringify(await overviewOf(nas))).toContain('secret');
     expect(JSON.stringify(await overviewOf(encoder))).not.toContain('secret');
     await look(page, 'failed');
@@ -139,8 +139,17 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     far.page.once('dialog', (dialog) => void dialog.accept());
     await press(far.page, 'Finish this task and leave');
     expect(await encoder.ended).toBe(0);
-    await sees(far.page, 'The daemon does not answer');
+    await sees(far.page, 'quantd does not answer');
     await expectAll([[page, nas]], { machines: idle.slice(0, 2) });
+
+    await press(page, 'Pause <i>pi');
+    await page.getByRole('listitem', { name: '<i>pi' }).getByText('is paused').waitFor();
+    await look(page, 'paused');
+    await press(page, 'Resume <i>pi');
+    await expectAll([[page, nas]], { machines: idle.slice(0, 2) });
+    page.once('dialog', (dialog) => void dialog.accept());
+    await press(page, 'Remove <i>pi');
+    await expectAll([[page, nas]], { machines: idle.slice(1, 2) });
     expect([...complaints, ...far.complaints]).toEqual([]);
   });
 
@@ -155,7 +164,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       await look(page, 'asks');
       await press(page, `Approve roof (${(await roof.view()).fingerprint})`);
       await press((await openPage(browser, roof.data)).page, /^Approve cellar/);
-      const machines = ['cellar', 'roof'].map((name) => `${name} idle there is no run`);
+      const machines = ['cellar', 'roof'].map((name) => `${name} idle ready for work`);
       await expectAll([[page, cellar]], { machines });
 
       const measured = ['--calibration', 'default', '--chunks', '1', '--score-chunks', '1'];

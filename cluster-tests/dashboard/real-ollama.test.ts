@@ -53,7 +53,7 @@ describe.skipIf(isSkipped)('the page', () => {
     const desk = await makeDesk({ OLLAMA_HOST: ollama.host });
     const other = ['quantize', CHECKPOINT, '--type', 'Q4_0', '--out', desk.home];
     // This starts a daemon that lacks the address of the hub, as a service would.
-    await mustRunQuantd([...other, '--ollama', 'tiny-chat:q8_0'], {
+    await mustRunQuantd([...other, '--ollama', 'tiny-chat'], {
       data: desk.data,
       environment: { OLLAMA_HOST: ollama.host },
     });
@@ -61,9 +61,9 @@ describe.skipIf(isSkipped)('the page', () => {
     await enter(page, 'Model', OPEN_MODEL);
     await press(page, 'Start');
     await page.getByRole('region', { name: 'Earlier results' }).waitFor();
-    await page.getByRole('heading', { name: 'Tiny-Chat-Q8_0.gguf' }).nth(1).waitFor();
+    await page.getByRole('heading', { name: 'Tiny-Chat-Q8_0.gguf' }).waitFor();
     await press(page, /^Add to Ollama$/);
-    await sees(page, 'Ollama already has a different model called tiny-chat:q8_0');
+    await sees(page, 'Ollama already has a different model called tiny-chat');
     await look(page, 'name-taken');
     await enter(page, 'Name in Ollama', 'mine');
     await sees(page, 'Added to Ollama.');

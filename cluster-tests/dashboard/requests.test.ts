@@ -57,7 +57,9 @@ test('refuses fields, values and sizes that the page never sends', async () => {
     ['start', { ...job, source: 'a\0b' }, 'QD-7001'],
     ['start', { ...job, source: 'a'.repeat(100_000) }, 'QD-7004'],
     ['import', { run: 1, program: 'lm-studio', path: at('any.gguf') }, 'QD-7001'],
-    ['import', { run: 1, program: 'lm-studio' }, 'QD-7008'],
+    ['import', { run: 1, file: 'any.gguf', program: 'lm-studio' }, 'QD-7008'],
+    ['start', { ...job, allow: ['--overwrite'] }, 'QD-7001'],
+    ['clean', { dryRun: false, forOthers: true }, 'QD-7001'],
     ['token', { token: 'two\nlines' }, 'QD-7001'],
   ] as const;
   for (const [path, body, code] of refused)

@@ -17,8 +17,28 @@ import { openPorts } from '../support/cluster.ts';
 import { connectQuantd, makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 
 const FILES = ['', 'page.js', 'style.css', 'icon.svg'];
-const ACTIONS = ['cancel/1', 'continue/1', 'approve/ab12-cd34', 'invite', 'leave'];
-const FORMS = ['choose', 'plan', 'start', 'import', 'folder', 'token', 'lan'];
+const ACTIONS = [
+  'cancel/1',
+  'continue/1',
+  'approve/ab12-cd34',
+  'revoke/ab12-cd34',
+  'invite',
+  'leave',
+];
+const FORMS = [
+  'choose',
+  'plan',
+  'start',
+  'import',
+  'folder',
+  'token',
+  'lan',
+  'memory',
+  'dismiss',
+  'pause',
+  'resume',
+  'clean',
+];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 beforeAll(async () => {
@@ -49,7 +69,9 @@ test('every route refuses a missing token, a foreign Host and a foreign Origin',
     const { origin, host, port, pathname } = new URL(url);
     expect(openPorts(status.pid)).toEqual([`tcp 127.0.0.1:${port}`]);
     const addresses = [
-      ...[...FILES, 'state', 'setup', 'results'].map((path) => ['GET', path, 200] as const),
+      ...[...FILES, 'state', 'setup', 'results', 'failures'].map(
+        (path) => ['GET', path, 200] as const,
+      ),
       // They get through to the daemon, which has no such run and no cluster.
       ...ACTIONS.map((path) => ['POST', path, 400] as const),
       // They lack a body.

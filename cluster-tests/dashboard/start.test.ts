@@ -82,10 +82,11 @@ describe.skipIf(requireOrSkip('starting runs in a browser', whyNoBrowser))('the 
     // A finished file is a source too, if it has 8 bits or more. The folder is remembered.
     const next = await desk.open();
     await enter(next, 'Model', file);
-    await sees(next, "Give the model's checkpoint");
+    await sees(next, "Use the model's checkpoint");
     const q8 = join(desk.home, 'q8.gguf');
     await mustRunQuantd(['quantize', CHECKPOINT, '--type', 'Q8_0', '--out', q8]);
     await enter(next, 'Model', q8);
+    await next.locator('.types label', { hasText: 'Q6_K' }).click();
     await untilEstimated(next);
     expect(await readLine(next, 'The same in a terminal')).toContain('--allow-requantize');
     expect(await next.getByLabel('Save in').inputValue()).toBe(folder);

@@ -1,32 +1,21 @@
-/** The page recognizes and rewords hints by their text, so a changed hint must not slip past it. */
+/** The figures and sentences that the page words itself. */
 
 import { expect, test } from 'vitest';
 import { durationText } from '../../cli/format.ts';
-import { importFaults } from '../../cli/import/faults.ts';
-import { needsName, needsToken, rewordHint, savingText } from '../../cli/page/wording.ts';
-import { hubFaults } from '../../daemon/adapters/hub/hub-faults.ts';
-import { outputFaults } from '../../daemon/roles/shared/faults.ts';
+import { isForTerminal } from '../../cli/page/shared/sentences.ts';
+import { savingText } from '../../cli/page/wording.ts';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
 
-const { repositoryMissing, tokenWanted, tokenRefused, badToken, licenceNotAccepted } = hubFaults;
-const TOKEN_FAULTS = [repositoryMissing, tokenWanted, tokenRefused, badToken];
-
-test('offers the field that fixes a fault', () => {
-  expect(TOKEN_FAULTS.filter((fault) => !needsToken(fault))).toEqual([]);
-  expect(needsToken(licenceNotAccepted)).toBe(false);
-  expect(needsName(importFaults.nameTaken)).toBe(true);
-});
-
 test.each([
-  ...TOKEN_FAULTS,
-  licenceNotAccepted,
-  hubFaults.unreachable,
-  hubFaults.forbidden,
-  outputFaults.otherPlan,
-  outputFaults.foreignFile,
-  importFaults.nameTaken,
-])('the hint of $code names no option or variable', ({ hint }) => {
-  expect(rewordHint(hint)).not.toMatch(/--\w|HF_|command/);
+  ['add --overwrite to replace it', true],
+  ['set HF_TOKEN', true],
+  ['SOURCE mixes two releases', true],
+  ['wait for it to finish: quantd status', true],
+  ['run the same command again', true],
+  ['it has Model-Q4_K_M.gguf and a--b.gguf', false],
+  ['quantd cannot read it', false],
+])('knows whether "%s" is for a terminal', (text, expected) => {
+  expect(isForTerminal(text)).toBe(expected);
 });
 
 test('rounds times as far as an estimate is good', () => {

@@ -119,6 +119,8 @@ export class MockOllama {
 
   #answer(method: string | undefined, path: string, bytes: Buffer): Answer {
     if (path === 'version') return [200, { version: this.behavior.version ?? '0.33.0' }];
+    if (path === 'tags')
+      return [200, { models: [...this.models.keys()].map((name) => ({ name })) }];
     if (path.startsWith('blobs/')) {
       if (method === 'POST') this.blobs.add(hash(bytes));
       return [this.blobs.has(path.slice(-64)) ? 200 : 404];

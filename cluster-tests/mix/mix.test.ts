@@ -149,7 +149,7 @@ test.each([
   [['--size', 'Q4_K_M,q4_k'], /QD-5604/],
   [['--size', 'Q4_K_M', '--prune-layers', '1'], /QD-5603/],
   [['--size', '3 apples'], /15GiB/],
-  [['--type', 'Q8_0', '--fits-ctx', '2k'], /needs --fits/],
+  [['--size', '1MB', '--fits-ctx', '2k'], /needs --fits/],
 ])('%j is refused before anything is measured', async (args, message) => {
   const { stdout, stderr } = await runQuantd([
     'quantize',

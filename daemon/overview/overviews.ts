@@ -14,6 +14,7 @@ import type { ClusterView, Left, MemberView } from '../../proto/reports/cluster.
 import { distinctName } from '../../proto/reports/cluster.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type {
+  ListedRun,
   MachineLine,
   Overview,
   RunView,
@@ -98,6 +99,7 @@ export class Overviews implements LocalOverviews {
 
   close(): void {
     this.#stopTicking();
+    this.#results.close();
     this.#exchange?.close();
   }
 
@@ -113,7 +115,7 @@ export class Overviews implements LocalOverviews {
     return {
       ...{ name, fingerprint, role, from: far?.from, machines, run, trouble },
       mayInvite: role === 'coordinator' && isReached,
-      invites: invites.flatMap(({ id, state }) => (state === 'open' ? id : [])),
+      invites: invites.filter(({ state }) => state === 'open'),
       runs: runs
         .map(({ line, record }) => ({
           ...line,
@@ -125,6 +127,21 @@ export class Overviews implements LocalOverviews {
 
   results(): Promise<RunResult[]> {
     return this.#results.list();
+  }
+
+  async failures(): Promise<ListedRun[]> {
+    const records = await readLatestRecords(this.#parts.service.runsDirectory);
+    const held = new Set(this.#held().map(({ run }) => run));
+    const failed = records.filter(
+      (record) =>
+        record.state === 'failed' &&
+        !held.has(record.run) &&
+        takesWorkers(record) &&
+        mayRetry(record, records),
+    );
+    return linesOf(failed, [], new Date())
+      .map((line) => ({ ...line, mayContinue: true }))
+      .reverse();
   }
 
   async continue(run: number, secrets: HubAccess = {}): Promise<void> {
@@ -195,6 +212,9 @@ export class Overviews implements LocalOverviews {
     const machines = this.#machines(running);
     const run = { ...viewRun(record, line, history), speeds: [] };
     if (watched === undefined) return { machines, run };
+    const { outage } = watched.watch;
+    if (outage !== undefined)
+      return { machines, run: { ...run, limit: { kind: 'hub', why: outage }, secondsLeft: null } };
     const stage = stageOf(record, watched);
     if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };
     const { speeds } = watched.watch;

@@ -1,16 +1,19 @@
 /**
  * Lists the files that finished runs have made, with what is needed to use them.
  *
- *   records and events of finished runs + the headers of their files ──▶ RunResult
+ *   records and events of finished runs + their files, as they are on the disk now ──▶ RunResult
  */
 
-import { stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
+import { suggestName, withoutPart } from '../../proto/file-names.ts';
 import type { RunRecord } from '../../proto/formats/run-record.ts';
-import type { ResultUsage, RunResult } from '../../proto/page/answers.ts';
+import type { FileState, ResultUsage, RunResult } from '../../proto/page/answers.ts';
+import { withExpertCache } from '../../proto/reports/expert-cache.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { readHistory, readLatestRecords } from '../adapters/disk/run-records.ts';
+import { verdictOf } from '../core/advice/choice.ts';
+import { FileChecks, type WrittenFile } from './file-checks.ts';
 import { RunState } from './run-watch.ts';
 
 interface ResultsParts {
@@ -19,25 +22,34 @@ interface ResultsParts {
 }
 
 /** A result, whether or not its file is still there. */
-interface Recorded extends Omit<RunResult, 'usage'> {
-  /** The llama.cpp command, if the run has recommended one. */
+interface Recorded {
+  readonly result: Omit<RunResult, 'state' | 'usage'>;
+  readonly parts: readonly WrittenFile[];
+  /** The llama.cpp command, if the run has recommended this file. */
   readonly command: string | undefined;
+  readonly cacheCommand: string | undefined;
+  /** Read once, since reading a vocabulary takes a moment. */
+  usage?: ResultUsage;
 }
 
 const KINDS: readonly string[] = ['quantize', 'release'];
 // The data directory keeps no more finished runs.
 const RECORDS_MAX = 100;
-// Ollama's limit for a name, and for a tag.
-const NAME_LENGTH_MAX = 80;
+const WORST_FIRST: readonly FileState[] = ['missing', 'changed', 'checking'];
+const COMPANION = /^(mmproj|mtp)-/;
 
 export class Results {
   readonly #parts: ResultsParts;
-  /** By run. A finished run does not change, and reading a vocabulary takes a moment. */
-  readonly #recorded = new Map<number, Recorded | undefined>();
-  readonly #usages = new Map<number, ResultUsage>();
+  readonly #checks = new FileChecks();
+  /** By run. A finished run does not change. */
+  readonly #recorded = new Map<number, readonly Recorded[]>();
 
   constructor(parts: ResultsParts) {
     this.#parts = parts;
+  }
+
+  close(): void {
+    this.#checks.close();
   }
 
   /** The newest first. Of several runs that have made the same path, only the last counts. */
@@ -46,71 +58,85 @@ export class Results {
     const finished = records
       .filter(({ state, request }) => state === 'done' && KINDS.includes(request.kind))
       .sort((a, b) => (b.ended ?? '').localeCompare(a.ended ?? ''));
-    for (const cache of [this.#recorded, this.#usages])
-      for (const run of cache.keys())
-        if (!finished.some((one) => one.run === run)) cache.delete(run);
+    for (const run of this.#recorded.keys())
+      if (!finished.some((one) => one.run === run)) this.#recorded.delete(run);
     const byPath = new Map<string, RunResult>();
     for (const record of finished) {
-      const recorded = await this.#read(record);
-      if (recorded === undefined || byPath.has(recorded.path)) continue;
-      const { command, ...result } = recorded;
-      byPath.set(result.path, { ...result, usage: await this.#findUsage(recorded) });
+      for (const recorded of await this.#read(record)) {
+        const { path } = recorded.result;
+        if (!byPath.has(path)) byPath.set(path, await this.#check(recorded));
+      }
     }
     return [...byPath.values()];
   }
 
-  async #read(record: RunRecord): Promise<Recorded | undefined> {
-    if (!this.#recorded.has(record.run)) {
-      const events = await readHistory(this.#parts.runsDirectory, record.run).catch(() => []);
-      this.#recorded.set(record.run, summarize(record, events));
-    }
-    return this.#recorded.get(record.run);
+  async #read(record: RunRecord): Promise<readonly Recorded[]> {
+    const known = this.#recorded.get(record.run);
+    if (known !== undefined) return known;
+    const events = await readHistory(this.#parts.runsDirectory, record.run).catch(() => []);
+    const recorded = summarize(record, events);
+    // The events may be written a moment after the record.
+    if (events.length > 0) this.#recorded.set(record.run, recorded);
+    return recorded;
   }
 
-  async #findUsage({ run, path, command }: Recorded): Promise<ResultUsage | undefined> {
-    if ((await stat(path).catch(() => undefined)) === undefined) return undefined;
-    if (this.#usages.has(run)) return this.#usages.get(run);
+  async #check(recorded: Recorded): Promise<RunResult> {
+    const { result, parts } = recorded;
+    const states = await Promise.all(parts.map((part) => this.#checks.check(part, result.ended)));
+    const state = WORST_FIRST.find((bad) => states.includes(bad)) ?? 'intact';
+    const usage = state === 'intact' ? await this.#findUsage(recorded) : undefined;
+    return { ...result, state, usage };
+  }
+
+  async #findUsage(recorded: Recorded): Promise<ResultUsage | undefined> {
+    if (recorded.usage !== undefined) return recorded.usage;
+    const { path } = recorded.result;
     const model = await this.#parts.describeModel(path).catch(() => undefined);
     if (model?.run === undefined) return undefined;
-    const ollamaName = model.use === 'reranker' ? undefined : suggestOllamaName(path);
-    const usage = { command: command ?? model.run, ollamaName };
-    this.#usages.set(run, usage);
-    return usage;
+    const ollamaName = model.use === 'reranker' ? undefined : suggestName(path);
+    recorded.usage = {
+      command: recorded.command ?? model.run,
+      cacheCommand: recorded.cacheCommand,
+      ollamaName,
+    };
+    return recorded.usage;
   }
 }
 
-/** The file that the run has recommended, or else its first model. */
-function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded | undefined {
-  const state = new RunState();
-  for (const event of events) state.note(event);
+/** One for each model that the run has written here, the recommended one first. */
+function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded[] {
+  const history = new RunState();
+  for (const event of events) history.note(event);
+  const outputs = events
+    .filter((event) => event.type === 'output')
+    .filter(({ file, machine }) => !machine && !COMPANION.test(basename(file)));
+  const written = [...new Map(outputs.map((output) => [output.path, output])).values()];
+  const scores = events.filter((event) => event.type === 'score');
   const advice = events.findLast((event) => event.type === 'recommendation');
-  const outputs = events.filter((event) => event.type === 'output');
-  const file = advice ?? outputs.find(({ file, machine }) => !machine && !COMPANION.test(file));
-  if (file === undefined) return undefined;
-  const { kld, verdict } = advice ?? {};
-  return {
-    run: record.run,
-    model: state.model ?? basename(file.path),
-    path: file.path,
-    bytes: file.bytes,
-    ended: record.ended ?? record.asked,
-    score: kld && verdict !== undefined ? { kld: kld.value, verdict } : undefined,
-    gain: state.result?.gain,
-    command: advice?.run,
-  };
+  const paths = written.map(({ path }) => path).sort();
+  const firstParts = paths.filter((path) => paths.find(isPartOf(path)) === path);
+  const recorded = firstParts.map((path): Recorded => {
+    const parts = written.filter((output) => isPartOf(path)(output.path));
+    const file = basename(path);
+    const own = advice?.path === path ? advice : undefined;
+    const score = scores.findLast((event) => isPartOf(file)(basename(event.file)));
+    const kld = (own?.kld ?? score?.all.kld)?.value;
+    const result = {
+      run: record.run,
+      model: history.model ?? file,
+      file,
+      path,
+      bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
+      parts: parts.length,
+      ended: record.ended ?? record.asked,
+      score: kld === undefined ? undefined : { kld, verdict: verdictOf(kld) },
+      gain: own && history.result?.gain,
+    };
+    const cache = own?.offload?.expertCache;
+    const cacheCommand = own && cache && withExpertCache(own.run, cache);
+    return { result, parts, command: own?.run, cacheCommand };
+  });
+  return recorded.sort((a, b) => Number(b.command !== undefined) - Number(a.command !== undefined));
 }
 
-const COMPANION = /^(mmproj|mtp)-/;
-
-/** `model:q4_k_m` for `Model-Q4_K_M.gguf`. The tag keeps the files of one model apart. */
-function suggestOllamaName(path: string): string {
-  const stem = basename(path, '.gguf').replace(/-\d{5}-of-\d{5}$/, '');
-  const [, model = stem, type = ''] = /^(.+)-([^-]+)$/.exec(stem) ?? [];
-  const clean = (text: string): string =>
-    text
-      .toLowerCase()
-      .replace(/[^\w.]+/g, '-')
-      .replace(/^[.-]+|-$/g, '')
-      .slice(0, NAME_LENGTH_MAX);
-  return `${clean(model) || 'model'}:${clean(type) || 'latest'}`;
-}
+const isPartOf = (path: string) => (other: string) => withoutPart(other) === withoutPart(path);

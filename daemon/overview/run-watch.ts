@@ -37,6 +37,9 @@ export class RunWatch implements Watch {
   /** Samples of the stage's progress over time; they get sparser as it continues. */
   #marks: { readonly seconds: number; readonly done: number }[] = [];
   #markSeconds = 1;
+  /** The notice that the hub is down, and one that it has asked for a delay before the first stage. */
+  #outage: string | undefined;
+  #delay: string | undefined;
   readonly history = new RunState();
 
   constructor(parts: WatchParts) {
@@ -89,6 +92,7 @@ export class RunWatch implements Watch {
   /** Reports the event; progress with the time left of the whole run. */
   onEvent(event: RunEvent): void {
     this.history.note(event);
+    this.#noteWait(event);
     if (event.type !== 'progress') {
       this.#parts.report(event);
       return;
@@ -96,6 +100,22 @@ export class RunWatch implements Watch {
     if (event.stage !== this.#progress?.stage) [this.#marks, this.#markSeconds] = [[], 1];
     this.#progress = event;
     this.#report(event, this.#secondsLeft(event));
+  }
+
+  /** Why the run waits for the hub, while it does. */
+  get outage(): string | undefined {
+    return this.#outage ?? this.#delay;
+  }
+
+  #noteWait(event: RunEvent): void {
+    if (event.type !== 'notice') {
+      this.#delay = undefined;
+      // A worker may have finished the download that this machine was waiting for.
+      if (event.type === 'progress' && event.stage === 'verify') this.#outage = undefined;
+    } else if (event.kind === 'outage') this.#outage = event.text;
+    else if (event.kind === 'recovery') this.#outage = undefined;
+    else if (event.kind === 'waiting' && this.#progress === undefined && !this.snapshot)
+      this.#delay = event.text;
   }
 
   /** Called each second: the time left also changes while nothing gets done. */
@@ -126,13 +146,14 @@ export class RunWatch implements Watch {
 
   #report({ secondsLeft: own, ...progress }: Progress, secondsLeft: number | undefined): void {
     this.#told = secondsLeft;
-    const isUnknown = secondsLeft === undefined && this.snapshot?.stuck() === undefined;
+    const isUnknown =
+      secondsLeft === undefined && this.snapshot?.stuck() === undefined && !this.outage;
     this.#parts.report({ ...progress, secondsLeft, stageSecondsLeft: isUnknown ? own : undefined });
   }
 
   #secondsLeft(progress: Progress): number | undefined {
     const { stage, bytesDone, bytesTotal, secondsLeft } = progress;
-    const isStuck = this.snapshot?.stuck() !== undefined;
+    const isStuck = this.snapshot?.stuck() !== undefined || this.outage !== undefined;
     if (this.#forecast === undefined)
       return this.#parts.isLast(stage) && !isStuck ? secondsLeft : undefined;
     const { timeLeft, secondsOf, speed } = this.#forecast;

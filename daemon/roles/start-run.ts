@@ -1,6 +1,7 @@
 /** Dispatches each request to the role that executes it. */
 
 import type { Report } from '../../proto/events/events.ts';
+import type { Notify } from '../../proto/events/notices.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { isTrial } from '../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
@@ -51,7 +52,7 @@ export async function startRun(
   drain: AbortSignal,
 ): Promise<void> {
   const { guestAccess } = own;
-  const onNotice = (text: string): void => report({ type: 'notice', text });
+  const onNotice: Notify = (text, kind) => report({ type: 'notice', text, ...(kind && { kind }) });
   try {
     const progress = new Progress(own.clock, report);
     // Only the opening of sources gets it, so that it becomes part of no key or file.

@@ -7,7 +7,7 @@
  */
 
 /** A change that would make the run fit. */
-export type Remedy =
+export type Headroom =
   /** The machine offers this much memory in total. */
   | { readonly kind: 'ram'; readonly name: string; readonly bytes: number }
   /** The machine offers this much more disk. */
@@ -28,7 +28,7 @@ export interface EstimateFault {
   readonly why: string;
   readonly hint: string;
   /** Each of these is enough. */
-  readonly remedies: readonly Remedy[];
+  readonly remedies: readonly Headroom[];
 }
 
 /** One machine's part in the run. */

@@ -151,9 +151,10 @@ export type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { type: T }>
 
 /**
  * `waiting`: tasks have no worker, which may be over by the time the notice is read.
+ * `outage` and `recovery`: the run starts and stops waiting for the hub.
  * `detail` and `defect`: the levels of notices.ts. A terminal shows a detail only with `--verbose`, and a defect as a warning.
  */
-export type NoticeKind = 'waiting' | 'detail' | 'defect';
+export type NoticeKind = 'waiting' | 'outage' | 'recovery' | 'detail' | 'defect';
 
 /** The shares of a run's work that other machines have done, 0 to 1; undefined for work that the run did not have. */
 export interface Contribution {

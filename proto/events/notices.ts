@@ -8,7 +8,8 @@
 
 import { type DefectKind, defects } from '../defects.ts';
 import { type FaultDetail, FaultError } from '../fault.ts';
-import type { EventOf } from './events.ts';
+import { type Remedy, step, toHint } from '../remedy.ts';
+import type { EventOf, NoticeKind } from './events.ts';
 
 export interface Detail {
   readonly level: 'detail';
@@ -22,6 +23,9 @@ export interface Defect {
 }
 
 export type Notice = Detail | string | Defect;
+
+/** Tells the user of a run something while it is going on. */
+export type Notify = (text: string, kind?: NoticeKind) => void;
 
 export function detail(text: string): Detail {
   return { level: 'detail', text };
@@ -72,6 +76,11 @@ export function admitNotices(
   const refused = notices.filter(isDefect).find(({ kind }) => !allowed.includes(kind.code));
   if (refused === undefined) return notices.map(noticeEvent);
   const { kind, detail: found } = refused;
-  const hint = `${found.hint ?? kind.hint}; to accept the defect, add --allow ${kind.code}`;
-  throw new FaultError(kind, { ...found, hint });
+  const { hint, remedies = [step(hint)] } = new FaultError(kind, found).toMessage();
+  const allow: Remedy = { kind: 'allow', code: kind.code };
+  throw new FaultError(kind, {
+    ...found,
+    hint: `${hint}; ${toHint([allow])}`,
+    remedies: [...remedies, allow],
+  });
 }

@@ -1,15 +1,22 @@
 /** What the dashboard's server answers, beside the overview and the JSON of commands. */
 
+import type { FaultMessage } from '../fault.ts';
 import type { Computer } from '../reports/computer.ts';
+import type { ListedRun } from '../reports/overview.ts';
+import type { PageImport, PageMemory } from './requests.ts';
 
 export interface PageSetup {
   readonly computer: Computer;
+  /** The sizes that the user has entered in place of the detected ones. */
+  readonly memory: PageMemory;
   /** Where outputs go unless the user chooses another folder. */
   readonly folder: string;
   /** Whether the user has entered a hub token. */
   readonly hasToken: boolean;
   /** The port for other machines. It is `fixed` if `quantd up`, `join` or a service has decided about it. */
   readonly lan: 'closed' | 'open' | 'fixed';
+  /** Whether this machine has a cluster, whose members the daemon knows only while the port is open. */
+  readonly hasCluster: boolean;
 }
 
 /** The first line of the answer to `choose`: the model as the commands get it, with absolute paths. */
@@ -33,6 +40,8 @@ export interface FolderEntry {
 }
 
 export interface FolderListing extends FolderEntry {
+  /** The path that was asked for, if it does not exist. The listing is then of the nearest folder above it. */
+  readonly missing?: string | undefined;
   /** Absent at the top of a drive. */
   readonly parent?: string | undefined;
   readonly entries: readonly FolderEntry[];
@@ -42,26 +51,53 @@ export interface FolderListing extends FolderEntry {
   readonly places: readonly FolderEntry[];
 }
 
-/** The file that a finished `quantize` or `release` has made. `GET /v1/results` lists them, the newest first. */
+/** How a file on the disk compares with the one that its run has written. */
+export type FileState = 'intact' | 'checking' | 'changed' | 'missing';
+
+/** A model that a finished `quantize` or `release` has made. `GET /v1/results` lists them, the newest first. */
 export interface RunResult {
   readonly run: number;
   readonly model: string;
-  /** Of its first part. */
+  /** The name and the path of its first part. */
+  readonly file: string;
   readonly path: string;
+  /** Of all parts. */
   readonly bytes: number;
+  readonly parts: number;
+  readonly state: FileState;
   /** ISO 8601. */
   readonly ended: string;
   /** Absent if the file was not scored. */
   readonly score?: { readonly kld: number; readonly verdict: string } | undefined;
   /** The share of the plain type's error that it does not have; absent if they were not compared. */
   readonly gain?: { readonly plain: string; readonly share: number } | undefined;
-  /** Absent if the file has been moved or deleted. */
+  /** Present only while the file is intact. */
   readonly usage?: ResultUsage | undefined;
+}
+
+export interface PageFailure extends ListedRun {
+  readonly isDismissed: boolean;
+}
+
+export interface PageResult extends RunResult {
+  readonly lastImport?: ResultImport | undefined;
+}
+
+export interface ResultImport {
+  readonly request: PageImport;
+  readonly state: 'running' | 'done' | 'failed';
+  readonly progress?: { readonly bytesDone: number; readonly bytesTotal: number };
+  readonly notices: readonly string[];
+  /** `changed` is false if the same model was there already. */
+  readonly imported?: { readonly name: string; readonly changed: boolean };
+  readonly fault?: FaultMessage;
 }
 
 export interface ResultUsage {
   /** The llama.cpp command. */
   readonly command: string;
+  /** The same with the expert cache; present for a mixture of experts that does not fit on the card. */
+  readonly cacheCommand?: string | undefined;
   /** A name for it in Ollama; absent if Ollama cannot serve it. */
   readonly ollamaName?: string | undefined;
 }

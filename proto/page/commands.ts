@@ -14,6 +14,9 @@ export const KEEP_DAEMON_VARIABLE = 'QUANTD_KEEP_DAEMON';
 /** The `manner` of the daemon that `quantd dashboard --lan` starts. */
 export const LAN_MANNER = 'lan';
 
+/** In the data directory: the address of an open page, handed from a stopping daemon to the next one. */
+export const HANDED_PAGE_FILE = 'page';
+
 export interface PageCommand {
   readonly name: 'choose' | 'quantize' | 'import';
   readonly operand: string;
@@ -32,10 +35,21 @@ export function chooseCommand({ source, base, memory }: PageChoice): PageCommand
   return { name: 'choose', operand: source, options };
 }
 
-export function quantizeCommand({ source, base, output, folder }: PageJob): PageCommand {
+export function quantizeCommand({
+  source,
+  base,
+  output,
+  allow = [],
+  folder,
+}: PageJob): PageCommand {
   // Without the slash, such a name would stand for a file.
   const out = folder.endsWith('.gguf') ? `${folder}/` : folder;
-  const options = [...option('--base', base), ...outputArguments(output), ...option('--out', out)];
+  const options = [
+    ...option('--base', base),
+    ...outputArguments(output),
+    ...allow.flatMap((code) => option('--allow', code)),
+    ...option('--out', out),
+  ];
   return { name: 'quantize', operand: source, options };
 }
 

@@ -39,16 +39,38 @@ export const pageJob = model.extend({
     best: z.literal(true).optional(),
     allowRequantize: z.literal(true).optional(),
   }),
+  /** The codes of the defects that the user has accepted. */
+  allow: z
+    .array(z.string().regex(/^QD-\d{4}$/))
+    .max(32)
+    .optional(),
   folder: text,
 });
 
-/** A file is named by its run, so that the page cannot send any other file to a server. */
+/** A file is named by its run and its name, so that the page cannot send any other file to a server. */
 export const pageImport = z.discriminatedUnion('program', [
-  z.strictObject({ run, program: z.literal('ollama'), name: text }),
-  z.strictObject({ run, program: z.literal('lm-studio') }),
+  z.strictObject({ run, file: text, program: z.literal('ollama'), name: text }),
+  z.strictObject({ run, file: text, program: z.literal('lm-studio') }),
 ]);
 
-export const pageFolder = z.strictObject({ path: text.optional() });
+/** A failed run, or with `file` the failed import of one of its results. */
+export const pageDismissal = z.strictObject({ run, file: text.optional() });
+
+export const pageFolder = z.strictObject({
+  path: text.optional(),
+  showsHidden: z.boolean().optional(),
+});
+
+/** `vramBytes` is 0 for a computer without a card. */
+export const pageMemory = z.strictObject({
+  ramBytes: bytes.optional(),
+  vramBytes: bytes.or(z.literal(0)).optional(),
+  context: memory.shape.context,
+});
+
+export const pagePause = z.strictObject({ machine: text.optional() });
+
+export const pageClean = z.strictObject({ dryRun: z.boolean() });
 
 /** null forgets the token. */
 export const pageToken = z.strictObject({
@@ -73,5 +95,6 @@ export const pageEnvironment = z.strictObject({
 
 export type PageChoice = z.infer<typeof pageChoice>;
 export type PageJob = z.infer<typeof pageJob>;
+export type PageMemory = z.infer<typeof pageMemory>;
 export type PageImport = z.infer<typeof pageImport>;
 export type PageEnvironment = z.infer<typeof pageEnvironment>;

@@ -5,21 +5,9 @@
  */
 
 import { memoryArgument } from '../requests/memory-arguments.ts';
-import type { ChoiceReport } from './choice.ts';
+import type { ChoiceReport, CompleteChoice, MemoryOptions, OutputOptions } from './choice.ts';
 
-export interface MemoryOptions {
-  readonly vramBytes?: number | undefined;
-  readonly fitsBytes?: number | undefined;
-  readonly context?: number | undefined;
-}
-
-export interface OutputOptions extends MemoryOptions {
-  readonly type?: string | undefined;
-  /** Calibrates on this many chunks of the default text. */
-  readonly chunks?: number | undefined;
-  readonly best?: true | undefined;
-  readonly allowRequantize?: true | undefined;
-}
+export type { MemoryOptions, OutputOptions };
 
 /** Q8_0 does not use an imatrix, and no mix would be better. */
 export function canImprove({ isCalibrated }: ChoiceReport, type: string): boolean {
@@ -32,9 +20,9 @@ export function quickOptions(report: ChoiceReport, type: string): OutputOptions 
   return { type, chunks, ...(report.reference && { allowRequantize: true }) };
 }
 
-/** The card without the RAM: beside a type, --fits would ask for a second file. */
+/** The card and the context, without the RAM: beside a type, --fits would ask for a second file. */
 export function cardOptions({ gpu }: ChoiceReport, context: number | undefined): MemoryOptions {
-  return gpu === undefined ? {} : { vramBytes: gpu.vramBytes, context };
+  return gpu === undefined ? { context } : { vramBytes: gpu.vramBytes, context };
 }
 
 /** The refined mix that fills the memory. */
@@ -51,6 +39,25 @@ export function sizedOptions(
   context: number | undefined,
 ): OutputOptions {
   return { type, ...cardOptions(report, context), best: true };
+}
+
+export function listJobs(
+  report: ChoiceReport,
+  context: number | undefined,
+): CompleteChoice['jobs'] {
+  const { types, reference, best, mix, recommended, recommendedMix } = report;
+  // The mixes of these types were tried, and the model may have refused them.
+  const isRefused = (type: string): boolean =>
+    (type === recommended?.ftype && recommendedMix === undefined) ||
+    (type === best?.ftype && mix === undefined);
+  const jobs = types
+    .filter(({ ftype }) => ftype !== reference)
+    .map(({ ftype }) => {
+      const quick = { ...quickOptions(report, ftype), ...cardOptions(report, context) };
+      const hasMix = canImprove(report, ftype) && !isRefused(ftype);
+      return [ftype, { quick, best: hasMix ? sizedOptions(report, ftype, context) : undefined }];
+    });
+  return Object.fromEntries(jobs);
 }
 
 export function outputArguments(options: OutputOptions): string[] {

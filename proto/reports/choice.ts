@@ -81,6 +81,40 @@ export interface GpuChoice {
   readonly neededRamGb?: number | undefined;
 }
 
+/** Advice that concerns an option. The terminal words it with that option, and the dashboard has a field for it. */
+export type ChoiceAdvice =
+  /** The context is longer than the model's own. */
+  | { readonly kind: 'trained-context'; readonly tokens: number }
+  /** This type fits with a shorter context. */
+  | { readonly kind: 'shorter-context'; readonly tokens: number; readonly ftype: string }
+  /** If the memory is VRAM, this type fits too, since llama.cpp keeps some of it in RAM. */
+  | { readonly kind: 'if-vram'; readonly ftype: string; readonly cpuBytes: number }
+  /** A mixture of experts could use a card and the RAM together. */
+  | { readonly kind: 'card-and-ram' }
+  /** An imatrix from elsewhere would lower the error. */
+  | { readonly kind: 'imatrix' };
+
+/** The options of `quantd quantize` that make a file of one type's size. */
+export interface TypeJobs {
+  readonly quick: OutputOptions;
+  /** Absent if the model allows no mix, or none would be better. */
+  readonly best?: OutputOptions | undefined;
+}
+
+export interface MemoryOptions {
+  readonly vramBytes?: number | undefined;
+  readonly fitsBytes?: number | undefined;
+  readonly context?: number | undefined;
+}
+
+export interface OutputOptions extends MemoryOptions {
+  readonly type?: string | undefined;
+  /** Calibrates on this many chunks of the default text. */
+  readonly chunks?: number | undefined;
+  readonly best?: true | undefined;
+  readonly allowRequantize?: true | undefined;
+}
+
 export interface ChoiceReport {
   readonly model: string;
   readonly architecture: string;
@@ -112,4 +146,13 @@ export interface ChoiceReport {
   /** The best mix of the recommended type's size; absent like `mix`. */
   readonly recommendedMix?: Timed | undefined;
   readonly notices: readonly string[];
+  readonly advice: readonly ChoiceAdvice[];
+}
+
+/** What `quantd choose` answers. */
+export interface CompleteChoice extends ChoiceReport {
+  /** By type. The type that the source has already has none. */
+  readonly jobs: Readonly<Record<string, TypeJobs>>;
+  /** Whether the model's vision or audio encoders get an mmproj file; absent if it has none. */
+  readonly encoders?: 'kept' | 'dropped' | undefined;
 }

@@ -5,6 +5,7 @@
  *   POST /v1/page              PageRequest ──▶ PageAddress: the daemon serves the page from now on
  *   POST /v1/page/environment  PageEnvironment, for the commands that the page runs
  *   GET  /v1/results           RunResult[] (../page/answers.ts)
+ *   GET  /v1/failures          ListedRun[]: all failed runs that can be resumed, the newest first
  *   GET  /v1/computer          Computer (computer.ts)
  *   POST /v1/runs/N/continue   HubAccess: resumes a run as its command would, under the same number
  *
@@ -12,7 +13,7 @@
  */
 
 import * as z from 'zod';
-import type { ClusterView } from './cluster.ts';
+import type { ClusterView, InviteView } from './cluster.ts';
 import type { RunLine } from './run-lines.ts';
 
 export const OVERVIEW_TEXT_MAX = 2048;
@@ -39,6 +40,8 @@ const machineLine = z.object({
   since: z.iso.datetime(),
   /** Whether it leaves the cluster after its tasks. */
   isLeaving: z.boolean(),
+  /** Set while it takes no work, because somebody has asked for that or a limit says so. */
+  isPaused: z.literal(true).optional(),
   /** Whether this machine's owner can let it in now. */
   mayApprove: z.boolean(),
   memory: space,
@@ -87,9 +90,12 @@ const runView = z.object({
   total: amount,
   /** For the whole run; null if it is unknown. */
   secondsLeft: amount.nullable(),
-  /** The bottleneck. */
+  /** The bottleneck. With `stuck` the run waits for a worker, and with `hub` for the hub. */
   limit: z
-    .object({ kind: z.enum(['processor', 'disk', 'network', 'machine', 'stuck']), why: text })
+    .object({
+      kind: z.enum(['processor', 'disk', 'network', 'machine', 'stuck', 'hub']),
+      why: text,
+    })
     .optional(),
   /** Seconds of the stage, with its bytes or steps a second then. */
   speeds: z.array(z.tuple([amount, amount])).max(256),
@@ -123,6 +129,10 @@ export type MapRow = z.infer<typeof mapRow>;
 export type RunView = z.infer<typeof runView>;
 export type SharedOverview = z.infer<typeof sharedOverview>;
 
+export interface ListedRun extends RunLine {
+  readonly mayContinue: boolean;
+}
+
 export interface Overview extends SharedOverview {
   /** This machine. */
   readonly name: string;
@@ -132,12 +142,12 @@ export interface Overview extends SharedOverview {
   readonly from?: string;
   /** Whether this machine can invite others, and they can connect. */
   readonly mayInvite: boolean;
-  /** The ids of its invites that can still be used. */
-  readonly invites: readonly string[];
+  /** Its invites that can still be used. */
+  readonly invites: readonly InviteView[];
   /** Why joining or a connection has failed. */
   readonly trouble?: RunView['fault'];
   /** The latest runs of this machine, the newest first. */
-  readonly runs: readonly (RunLine & { readonly mayContinue: boolean })[];
+  readonly runs: readonly ListedRun[];
 }
 
 export const pageRequest = z.strictObject({ port: z.number().int().min(1).max(65_535).optional() });

@@ -183,6 +183,8 @@ export const quantizeRequest = z.strictObject({
   sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),
   /** The machine that will run the outputs. It limits their size only if it is among `sizes` too. */
   gpu: gpuMemory.optional(),
+  /** The context for the llama.cpp command that ends the run, if no memory is given with it. */
+  context: z.number().int().min(1).optional(),
   /** Whether types and sizes stand for the best file of their size; without any, for a range of sizes. */
   best: z.literal(true).optional(),
   /** The file of a recipe, or its content (proto/formats/recipe-file.ts); one output for each that it lists. */
@@ -264,23 +266,25 @@ export const quantizeRequest = z.strictObject({
 });
 
 /** Makes a folder that is ready to upload: outputs, card, lockfile and everything that a rebuild needs. */
-export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true }).extend({
-  kind: z.literal('release'),
-  /** Whether to plan only. */
-  dryRun: z.boolean().optional(),
-  /** The checkpoint of the model's MTP head, written as `source` is. */
-  mtp: text.optional(),
-  /** Markdown with the publisher's own text for the model card. */
-  card: namedFile.optional(),
-  /** Files in which others have signed that they reproduced the release. */
-  addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
-  /** Whether the types that the folder has already leave the release; their files stay. */
-  replaceTypes: z.literal(true).optional(),
-  /** Whether `calibration` and `best` are only defaults, which apply where the model and its types gain from them. */
-  isPreset: z.literal(true).optional(),
-  /** Set if the release is uploaded as it is made. */
-  publish: publishing.optional(),
-});
+export const releaseRequest = quantizeRequest
+  .omit({ kind: true, dryRun: true, context: true })
+  .extend({
+    kind: z.literal('release'),
+    /** Whether to plan only. */
+    dryRun: z.boolean().optional(),
+    /** The checkpoint of the model's MTP head, written as `source` is. */
+    mtp: text.optional(),
+    /** Markdown with the publisher's own text for the model card. */
+    card: namedFile.optional(),
+    /** Files in which others have signed that they reproduced the release. */
+    addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
+    /** Whether the types that the folder has already leave the release; their files stay. */
+    replaceTypes: z.literal(true).optional(),
+    /** Whether `calibration` and `best` are only defaults, which apply where the model and its types gain from them. */
+    isPreset: z.literal(true).optional(),
+    /** Set if the release is uploaded as it is made. */
+    publish: publishing.optional(),
+  });
 
 /** Brings a release up to date with its source, and with these changes. All other options stay as they are. */
 const updateRequest = releaseRequest

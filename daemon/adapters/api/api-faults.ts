@@ -2,6 +2,7 @@
 
 import type { Context } from 'hono';
 import { exitCodes, FaultError, type FaultKind, type FaultMessage } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { systemFault } from '../../../proto/system-faults.ts';
 
 export const apiFaults = {
@@ -10,6 +11,7 @@ export const apiFaults = {
     exit: exitCodes.usage,
     what: 'the daemon does not understand the request',
     hint: 'the command and the daemon may be different versions: stop the daemon and try again',
+    remedies: [step('reload this page')],
   },
   overLimit: {
     code: 'QD-7004',
@@ -45,7 +47,19 @@ export const apiFaults = {
     code: 'QD-7008',
     exit: exitCodes.usage,
     what: 'this run has no file to import',
-    hint: 'reload the page, and choose one of the files that it lists',
+    hint: 'its file may have been moved or changed; choose one of those that the page offers',
+  },
+  importCutOff: {
+    code: 'QD-7011',
+    exit: exitCodes.environment,
+    what: 'the import was ended before it had finished',
+    hint: 'try again',
+  },
+  badFolder: {
+    code: 'QD-7012',
+    exit: exitCodes.usage,
+    what: 'this is not the path of a folder',
+    hint: 'write the whole path, or choose the folder with the button beside the field',
   },
   noHomeNetwork: {
     code: 'QD-7009',
@@ -71,6 +85,13 @@ export const apiFaults = {
     exit: exitCodes.failed,
     what: 'the daemon hit an unexpected error',
     hint: 'this is a bug in quantd; report it with the file that quantd bugreport writes',
+    remedies: [
+      {
+        kind: 'command',
+        purpose: 'this is a bug in quantd; to report it',
+        line: 'quantd bugreport',
+      },
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -21,18 +21,21 @@ const byName = new Intl.Collator('en', { numeric: true }).compare;
  * @param wanted absolute; for a file or a missing folder, the nearest folder above it is listed
  * @throws FaultError if the folder cannot be read
  */
-export async function listFolder(wanted: string): Promise<FolderListing> {
+export async function listFolder(wanted: string, showsHidden = false): Promise<FolderListing> {
   let path = wanted;
   while (!(await isFolder(path)) && dirname(path) !== path) path = dirname(path);
   const found = await readdir(path, { withFileTypes: true }).catch((cause: unknown) => {
     const detail = { file: path, why: systemMessage(cause) };
     throw new FaultError(apiFaults.unreadableFolder, detail, { cause });
   });
-  const candidates = found.filter(mayBeListed).sort((a, b) => byName(a.name, b.name));
+  const candidates = found
+    .filter((entry) => mayBeListed(entry, showsHidden))
+    .sort((a, b) => byName(a.name, b.name));
   const shown = candidates.slice(0, ENTRIES_MAX);
   const entries = await Promise.all(shown.map(({ name }) => describeEntry(join(path, name))));
   return {
     ...(await describeFolder(path)),
+    missing: (await stat(wanted).catch(() => undefined)) ? undefined : wanted,
     parent: dirname(path) === path ? undefined : system.toPortablePath(dirname(path)),
     entries: entries.filter((entry) => entry !== undefined),
     omitted: candidates.length - shown.length,
@@ -40,8 +43,8 @@ export async function listFolder(wanted: string): Promise<FolderListing> {
   };
 }
 
-function mayBeListed(entry: Dirent): boolean {
-  const isHidden = /^[.$]/.test(entry.name);
+function mayBeListed(entry: Dirent, showsHidden: boolean): boolean {
+  const isHidden = !showsHidden && /^[.$]/.test(entry.name);
   return !isHidden && (entry.isDirectory() || entry.isSymbolicLink() || isGguf(entry.name));
 }
 

@@ -4,7 +4,7 @@ import { Hono } from 'hono';
 import type { RunResult } from '../../../proto/page/answers.ts';
 import { pageEnvironment } from '../../../proto/page/requests.ts';
 import type { Left } from '../../../proto/reports/cluster.ts';
-import { type Overview, pageRequest } from '../../../proto/reports/overview.ts';
+import { type ListedRun, type Overview, pageRequest } from '../../../proto/reports/overview.ts';
 import { hubAccess } from '../../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { once } from '../../util/once.ts';
@@ -15,6 +15,7 @@ import type { PageServer } from './page-server.ts';
 export interface LocalOverviews {
   overview(): Promise<Overview>;
   results(): Promise<RunResult[]>;
+  failures(): Promise<ListedRun[]>;
   /**
    * @param secrets replace those that were deleted from the record when the run ended
    * @throws FaultError if the run has not stopped, paused or failed
@@ -29,6 +30,7 @@ export function overviewRoutes(overviews: LocalOverviews, page: PageServer): Hon
   const app = new Hono();
   app.get('/overview', async (context) => context.json(await overviews.overview()));
   app.get('/results', async (context) => context.json(await overviews.results()));
+  app.get('/failures', async (context) => context.json(await overviews.failures()));
   const detect = once(detectComputer);
   app.get('/computer', async (context) => context.json(await detect()));
   app.post('/page/environment', async (context) => {

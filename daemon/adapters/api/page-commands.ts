@@ -9,7 +9,9 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
 import { FaultError } from '../../../proto/fault.ts';
+import { unquote, unwrapPaste } from '../../../proto/hub-name.ts';
 import { KEEP_DAEMON_VARIABLE } from '../../../proto/page/commands.ts';
 import type { PageEnvironment } from '../../../proto/page/requests.ts';
 import { accessOfEnvironment, allowsLogin } from '../../../proto/requests/hub-access.ts';
@@ -22,6 +24,9 @@ const CHILDREN_MAX = 6;
 const ERRORS_LENGTH_MAX = 2000;
 // An import needs a moment to remove what it has copied.
 const EXIT_MS_MAX = 10_000;
+const HOME = /^(?:~|"?\$HOME"?|\$\{HOME\}|%USERPROFILE%|\$env:USERPROFILE)(?=[/\\]|$)/i;
+// A stray quote, a variable, another user's home, or an address.
+const NOT_A_PATH = /^["'$%~]|^\w{2,}:\/\/|^$/;
 
 export class PageCommands {
   readonly #script: string;
@@ -52,19 +57,24 @@ export class PageCommands {
     };
   }
 
-  /** An absolute path for one that the user has typed. No shell has expanded `~`. */
+  /** An absolute path for one that the user has typed or pasted. */
   resolvePath(text: string): string {
-    const expanded = text.replace(/^~(?=[/\\]|$)/, () => homedir());
-    return system.toPortablePath(resolve(this.#directory(), expanded));
+    return system.toPortablePath(resolve(this.#directory(), expandPath(text)));
+  }
+
+  /** @throws FaultError if the text would make a folder with an odd name, such as `"` or `$MODELS` */
+  resolveFolder(text: string): string {
+    const path = this.resolvePath(text);
+    if (!existsSync(path) && NOT_A_PATH.test(expandPath(text)))
+      throw new FaultError(apiFaults.badFolder, { file: text });
+    return path;
   }
 
   /** A path becomes absolute, so that the shown command works in any folder. A name on a hub stays as it is. */
   resolveSource(text: string): string {
-    if (existsSync(this.resolvePath(text))) return this.resolvePath(text);
-    // "Copy as path" in Windows adds quotes.
-    const bare = text.trim().replace(/^"(.+)"$/, '$1');
-    const path = this.resolvePath(bare);
-    return bare.startsWith('~') || existsSync(path) ? path : bare;
+    const path = this.resolvePath(text);
+    const isPath = expandPath(text) !== unquote(text) || existsSync(path);
+    return isPath ? path : unwrapPaste(text);
   }
 
   /**
@@ -136,6 +146,17 @@ export class PageCommands {
   #directory(): string {
     const candidates = [this.environment?.directory, homedir()];
     return candidates.find((path) => path !== undefined && existsSync(path)) ?? this.#dataDirectory;
+  }
+}
+
+/** Does what a shell or a file manager would have done. "Copy as path" in Windows adds quotes. */
+function expandPath(text: string): string {
+  const bare = unquote(text);
+  if (!/^file:/i.test(bare)) return bare.replace(HOME, () => homedir());
+  try {
+    return fileURLToPath(bare);
+  } catch {
+    return bare;
   }
 }
 

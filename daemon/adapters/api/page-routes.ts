@@ -14,6 +14,8 @@ import { stream } from 'hono/streaming';
 import type { Status } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
+  PageFailure,
+  PageResult,
   PageSetup,
   ResolvedFolder,
   ResolvedModel,
@@ -21,7 +23,6 @@ import type {
 } from '../../../proto/page/answers.ts';
 import {
   chooseCommand,
-  importCommand,
   LAN_MANNER,
   processArguments,
   quantizeCommand,
@@ -30,18 +31,25 @@ import {
   type PageChoice,
   type PageJob,
   pageChoice,
+  pageClean,
+  pageDismissal,
   pageFolder,
   pageImport,
   pageJob,
   pageLan,
+  pageMemory,
+  pagePause,
   pageToken,
 } from '../../../proto/page/requests.ts';
 import type { Computer } from '../../../proto/reports/computer.ts';
+import type { ListedRun, Overview } from '../../../proto/reports/overview.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { chooseMulticastAddress } from '../system/lan-interfaces.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';
 import { listFolder } from './list-folder.ts';
 import type { PageCommands } from './page-commands.ts';
+import { PageImports } from './page-imports.ts';
+import { PageSettings } from './page-settings.ts';
 
 /** Sends a request to the local API. */
 export type Ask = (path: string, init?: RequestInit) => Response | Promise<Response>;
@@ -57,11 +65,13 @@ export interface PageParts {
 const BODY_BYTES_MAX = 64 * 1024;
 /** In the data directory: the folder of the last run that the page has started. */
 const FOLDER_FILE = 'output-folder';
+const CLUSTER_FILE = 'cluster';
 /** The default output folder, relative to the user's home. */
 const DEFAULT_FOLDER = 'quantd-models';
 const INVITE = { uses: 1, ttlSeconds: 86_400, role: 'worker' };
 
 export function pageRoutes(parts: PageParts): Hono {
+  const settings = new PageSettings(parts.files);
   const app = new Hono();
   app.onError((error, context) => context.json(messageOf(error), 400));
   app.use(
@@ -72,25 +82,36 @@ export function pageRoutes(parts: PageParts): Hono {
       },
     }),
   );
-  addSetupRoutes(app, parts);
+  addSetupRoutes(app, parts, settings);
   addCommandRoutes(app, parts);
+  addResultRoutes(app, parts, settings);
   addDaemonRoutes(app, parts);
   return app;
 }
 
-function addSetupRoutes(app: Hono, { ask, commands, files }: PageParts): void {
+function addSetupRoutes(
+  app: Hono,
+  { ask, commands, files }: PageParts,
+  settings: PageSettings,
+): void {
   app.get('/setup', async (context) => {
     const folder = Buffer.from((await files.read(FOLDER_FILE)) ?? []).toString();
     return context.json({
       computer: await readJson<Computer>(ask, '/v1/computer'),
+      memory: (await settings.read()).memory,
       folder: commands.resolvePath(folder || join(homedir(), DEFAULT_FOLDER)),
       hasToken: commands.token !== undefined,
       lan: await readLanState(ask),
+      hasCluster: (await files.read(CLUSTER_FILE)) !== undefined,
     } satisfies PageSetup);
   });
   app.post('/folder', async (context) => {
-    const { path = '~' } = await parseBody(pageFolder, context);
-    return context.json(await listFolder(commands.resolvePath(path)));
+    const { path = '~', showsHidden } = await parseBody(pageFolder, context);
+    return context.json(await listFolder(commands.resolvePath(path), showsHidden));
+  });
+  app.post('/memory', async (context) => {
+    await settings.setMemory(await parseBody(pageMemory, context));
+    return context.json({});
   });
   app.post('/token', async (context) => {
     commands.token = (await parseBody(pageToken, context)).token ?? undefined;
@@ -107,14 +128,14 @@ function addSetupRoutes(app: Hono, { ask, commands, files }: PageParts): void {
   });
 }
 
-function addCommandRoutes(app: Hono, { ask, commands, files }: PageParts): void {
+function addCommandRoutes(app: Hono, { commands, files }: PageParts): void {
   const resolveModel = ({ source, base }: PageChoice | PageJob) => ({
     source: commands.resolveSource(source),
     base: base && commands.resolveSource(base),
   });
   const readJob = async (context: Context): Promise<PageJob> => {
     const job = await parseBody(pageJob, context);
-    return { ...job, ...resolveModel(job), folder: commands.resolvePath(job.folder) };
+    return { ...job, ...resolveModel(job), folder: commands.resolveFolder(job.folder) };
   };
   // A command ends when the page no longer listens.
   const run = ({ req }: Context, args: readonly string[]) => commands.run(args, req.raw.signal);
@@ -139,26 +160,52 @@ function addCommandRoutes(app: Hono, { ask, commands, files }: PageParts): void 
     for await (const line of commands.run(args, new AbortController().signal)) lines.push(line);
     return context.body(`${lines.join('\n')}\n`, 200, NDJSON);
   });
+}
+
+function addResultRoutes(app: Hono, { ask, commands }: PageParts, settings: PageSettings): void {
+  const imports = new PageImports(commands, () => void ask('/v1/overview'));
+  const readResults = () => readJson<RunResult[]>(ask, '/v1/results');
+  const readFailures = () => readJson<ListedRun[]>(ask, '/v1/failures');
+  app.get('/results', async (context) => {
+    const addImport = (result: RunResult): PageResult => ({
+      ...result,
+      lastImport: imports.find(result),
+    });
+    return context.json((await readResults()).map(addImport));
+  });
   app.post('/import', async (context) => {
     const request = await parseBody(pageImport, context);
-    const results = await readJson<RunResult[]>(ask, '/v1/results');
-    const result = results.find((each) => each.run === request.run);
-    if (result === undefined) throw new FaultError(apiFaults.noResult);
-    return streamLines(
-      context,
-      run(context, processArguments(importCommand(request, result.path))),
+    const result = (await readResults()).find(
+      ({ run, file }) => run === request.run && file === request.file,
     );
+    if (result?.state !== 'intact') throw new FaultError(apiFaults.noResult);
+    imports.start(request, result.path);
+    return context.json({});
+  });
+  app.get('/failures', async (context) => {
+    const { dismissed } = await settings.read();
+    const isDismissed = (line: ListedRun): boolean =>
+      dismissed.some(({ run, since }) => run === line.run && since === line.since);
+    const mark = (line: ListedRun): PageFailure => ({ ...line, isDismissed: isDismissed(line) });
+    return context.json((await readFailures()).map(mark));
+  });
+  app.post('/dismiss', async (context) => {
+    const { run, file } = await parseBody(pageDismissal, context);
+    if (file !== undefined) imports.dismiss({ run, file });
+    else
+      for (const line of await readFailures()) if (line.run === run) await settings.dismiss(line);
+    return context.json({});
   });
 }
 
 function addDaemonRoutes(app: Hono, { ask, commands }: PageParts): void {
+  const forward = async (context: Context, method: string, target: string, body?: object) => {
+    const answer = await ask(target, { method, body: JSON.stringify(body) });
+    const json = { 'content-type': 'application/json' };
+    return context.body((await answer.text()) || '{}', answer.ok ? 200 : 400, json);
+  };
   const act = (path: string, to: (which: string) => [string, string, object?]): void => {
-    app.post(path, async (context) => {
-      const [method, target, body] = to(context.req.param('which') ?? '');
-      const answer = await ask(target, { method, body: JSON.stringify(body) });
-      const json = { 'content-type': 'application/json' };
-      return context.body((await answer.text()) || '{}', answer.ok ? 200 : 400, json);
-    });
+    app.post(path, (context) => forward(context, ...to(context.req.param('which') ?? '')));
   };
   act('/cancel/:which{[0-9]+}', (run) => ['DELETE', `/v1/runs/${run}`]);
   act('/continue/:which{[0-9]+}', (run) => [
@@ -169,7 +216,18 @@ function addDaemonRoutes(app: Hono, { ask, commands }: PageParts): void {
   act('/approve/:which', (which) => ['POST', '/v1/cluster/approve', { which }]);
   act('/invite', () => ['POST', '/v1/cluster/invites', INVITE]);
   act('/leave', () => ['POST', '/v1/cluster/leave', { end: false, afterTask: true }]);
-  app.get('/results', async (context) => context.json(await readJson(ask, '/v1/results')));
+  act('/revoke/:which', (which) => ['POST', '/v1/cluster/revoke', { which }]);
+  for (const verb of ['pause', 'resume']) {
+    app.post(`/${verb}`, async (context) =>
+      forward(context, 'POST', `/v1/${verb}`, await parseBody(pagePause, context)),
+    );
+  }
+  app.post('/clean', async (context) => {
+    const { dryRun } = await parseBody(pageClean, context);
+    const { role } = await readJson<Overview>(ask, '/v1/overview');
+    const request = { dryRun, all: true, cluster: role === 'coordinator' };
+    return await forward(context, 'POST', '/v1/clean', request);
+  });
 }
 
 async function readJson<Answer extends object>(ask: Ask, path: string): Promise<Answer> {

@@ -18,6 +18,7 @@ import { type Context, Hono } from 'hono';
 import { streamSSE } from 'hono/streaming';
 import * as z from 'zod';
 import { FaultError } from '../../../proto/fault.ts';
+import { HANDED_PAGE_FILE } from '../../../proto/page/commands.ts';
 import type { PageEnvironment } from '../../../proto/page/requests.ts';
 import type { PageAddress } from '../../../proto/reports/overview.ts';
 import { systemMessage } from '../../../proto/system-faults.ts';
@@ -36,8 +37,6 @@ const STATE_MS = 1000;
 const PAGES_MAX = 16;
 // A browser has started by then, and so has a daemon that takes over.
 const SOON_MS = 60_000;
-/** In the data directory: the address of an open page, handed from a stopping daemon to the next one. */
-const HANDED_FILE = 'page';
 const handed = z.object({ port: z.number().int().min(1), token: z.string().regex(/^[\w-]{32}$/) });
 
 const HEADERS = {
@@ -66,11 +65,13 @@ export class PageServer {
   readonly #onceTokens = new Set<string>();
   /** The port of each open page. */
   readonly #pages = new Set<{ readonly port: number }>();
+  /** A page that the previous daemon has handed over, and that may not have reconnected yet. */
+  #inherited: { readonly port: number } | undefined;
 
   /** @param cliScript the bundle of the command line, which does what the page asks for */
   constructor(dataDirectory: string, files: PageFiles, cliScript: string) {
     this.#files = files;
-    this.#handedPath = join(dataDirectory, HANDED_FILE);
+    this.#handedPath = join(dataDirectory, HANDED_PAGE_FILE);
     this.#commands = new PageCommands(cliScript, dataDirectory);
     this.#actions = pageRoutes({
       ask: (...asked) => this.#ask(...asked),
@@ -95,6 +96,10 @@ export class PageServer {
       if (Date.now() - mtimeMs > SOON_MS) return;
       await this.#listen(port);
       this.#token = token;
+      this.#inherited = { port };
+      setTimeout(() => {
+        this.#inherited = undefined;
+      }, SOON_MS).unref();
     } catch {
       // Usually there is none. Otherwise the page says how to get a new address.
     }
@@ -112,7 +117,7 @@ export class PageServer {
   }
 
   async close(): Promise<void> {
-    const [page] = this.#pages;
+    const [page = this.#inherited] = this.#pages;
     this.#commands.close();
     for (const server of this.#servers.values()) server.close().closeAllConnections();
     if (page === undefined) return;
@@ -167,6 +172,7 @@ export class PageServer {
     if (context.req.method === 'HEAD') return context.body(null);
     const page = { port };
     this.#pages.add(page);
+    this.#inherited = undefined;
     return streamSSE(context, async (events) => {
       try {
         while (!events.aborted) {

@@ -37,7 +37,16 @@ const FILES = [
     'api.sock',
     'daemon.err',
   ],
-  ...['output-folder', 'source-digests.json', 'page', 'name', 'guests', 'agreed', 'limits'],
+  ...[
+    'output-folder',
+    'source-digests.json',
+    'page',
+    'page-settings',
+    'name',
+    'guests',
+    'agreed',
+    'limits',
+  ],
 ];
 /** Their folders that have a folder for each result. */
 const RESULT_FOLDERS = [

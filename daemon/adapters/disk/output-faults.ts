@@ -2,6 +2,7 @@
 
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 import { systemFault, systemFaults, systemMessage } from '../../../proto/system-faults.ts';
 
 export const diskFaults = inArea('disk', {
@@ -10,6 +11,7 @@ export const diskFaults = inArea('disk', {
     exit: exitCodes.environment,
     what: 'an output cannot be written',
     hint: 'check that --out can be written to; the same command continues the run',
+    remedies: [remedies.folder],
   },
   diskFull: systemFaults.diskFull,
   locked: handledFaults.locked,
@@ -18,20 +20,32 @@ export const diskFaults = inArea('disk', {
     exit: exitCodes.environment,
     what: 'another process is writing to this directory',
     hint: 'wait for it to finish, then run the same command again',
+    remedies: [step('wait a while'), remedies.retry],
   },
   inTheWay: {
     code: 'QD-6116',
     exit: exitCodes.usage,
     what: 'another program has written a file under the name of an output',
     hint: 'move that file away; the same command continues the run',
+    remedies: [remedies.moveFile, remedies.retry],
   },
   endsEarly: {
     code: 'QD-6104',
     exit: exitCodes.mismatch,
     what: 'an output file was truncated',
     hint: 'another program changed it: rebuild it with --overwrite',
+    remedies: [step('delete that file'), remedies.retry],
   },
 });
+
+/** As `diskFault`, but names the folder whose disk is full, which `quantd clean` may not free. */
+export function outputFault(error: unknown, file: string, folder: string): FaultError {
+  const fault = diskFault(error, file);
+  if (error instanceof FaultError || fault.kind !== diskFaults.diskFull) return fault;
+  const freeing = step(`free some space on the disk of ${folder}`);
+  const detail = { ...fault.detail, remedies: [freeing, remedies.retry] };
+  return new FaultError(fault.kind, detail, { cause: error });
+}
 
 /** Turns the error of a system call on `file` into a fault; faults pass unchanged. */
 export function diskFault(error: unknown, file: string): FaultError {

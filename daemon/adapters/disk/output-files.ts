@@ -34,7 +34,7 @@ import { closeQuietly, fill, ifThere, writeAll } from './file-access.ts';
 import { freeBytes } from './free-space.ts';
 import { isAt, type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
-import { diskFault, diskFaults } from './output-faults.ts';
+import { diskFault, diskFaults, outputFault } from './output-faults.ts';
 import { replaceFile } from './whole-file.ts';
 
 type Hasher = Pick<Kernels, 'sha256File'> &
@@ -57,7 +57,7 @@ export async function openOutputDirectory(path: string, hasher: Hasher): Promise
   const whileLocked = async (file: string, work: () => Promise<void>): Promise<void> => {
     await lock.check();
     await work().catch((error: unknown) => {
-      throw diskFault(error, file);
+      throw outputFault(error, file, path);
     });
   };
   return {
@@ -65,7 +65,7 @@ export async function openOutputDirectory(path: string, hasher: Hasher): Promise
     freeBytes: () => freeBytes(path),
     open: (file, bytes, options) =>
       DiskOutput.open({ path, lock, hasher }, file, bytes, options).catch((error: unknown) => {
-        throw diskFault(error, file);
+        throw outputFault(error, file, path);
       }),
     succeed: (file) => whileLocked(file, () => succeed(path, file)),
     unseal: (file) => whileLocked(file, () => unseal(path, file)),
@@ -342,7 +342,7 @@ class DiskOutput implements OutputFile {
       return await work();
     } catch (error) {
       signal?.throwIfAborted();
-      throw diskFault(error, this.#name);
+      throw outputFault(error, this.#name, dirname(this.#path));
     }
   }
 }

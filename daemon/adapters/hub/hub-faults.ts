@@ -2,6 +2,7 @@
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 import { digestMismatch } from '../../../proto/source-changed.ts';
 
 export const hubFaults = {
@@ -16,6 +17,7 @@ export const hubFaults = {
     exit: exitCodes.input,
     what: 'the repository does not exist, or is private',
     hint: 'check the spelling (did you mean a path?); for a private one, set HF_TOKEN',
+    remedies: [step('check the spelling; a private repository needs a token'), remedies.token],
   },
   revisionMissing: {
     code: 'QD-2503',
@@ -29,12 +31,14 @@ export const hubFaults = {
     exit: exitCodes.input,
     what: 'the repository is gated, and no token was given',
     hint: 'accept its licence on its page, then set HF_TOKEN, or use --hub-token-file FILE',
+    remedies: [remedies.token],
   },
   licenceNotAccepted: {
     code: 'QD-2505',
     exit: exitCodes.input,
     what: 'the repository is gated, and this account has no access yet',
     hint: 'accept its licence on its page, then run the same command again',
+    remedies: [step('accept its licence on its page'), remedies.retry],
   },
   tokenRefused: {
     code: 'QD-2506',
@@ -42,12 +46,17 @@ export const hubFaults = {
     exit: exitCodes.input,
     what: 'the hub rejects the token',
     hint: 'create a token with read access (write access to publish) in your account settings; public repositories need none: unset HF_TOKEN',
+    remedies: [
+      step('this token is not valid; create one with read access in your account settings'),
+      remedies.token,
+    ],
   },
   forbidden: {
     code: 'QD-2524',
     exit: exitCodes.input,
     what: 'the hub, or a proxy in front of it, denies access to this repository',
     hint: 'ask its administrator, or choose another with --hub-url; a token may help: set HF_TOKEN',
+    remedies: [step('ask its administrator; a token may help'), remedies.token],
   },
   disabled: {
     code: 'QD-2528',
@@ -60,6 +69,10 @@ export const hubFaults = {
     exit: exitCodes.network,
     what: 'the download quota of this account is used up',
     hint: 'wait until it is renewed, or see the billing page of the hub; the same command continues',
+    remedies: [
+      step('wait until it is renewed, or see the billing page of the hub'),
+      remedies.retry,
+    ],
   },
   storageFull: {
     code: 'QD-2535',
@@ -92,36 +105,42 @@ export const hubFaults = {
     exit: exitCodes.network,
     what: 'the hub is busy, or is rate-limiting requests',
     hint: 'wait a while; the same command continues where this one stopped',
+    remedies: [step('wait a while'), remedies.retry],
   },
   unexpectedReply: {
     code: 'QD-2509',
     exit: exitCodes.network,
     what: 'the hub sent an unexpected answer',
     hint: 'check --hub-url; if it is right, try the same command again later',
+    remedies: [remedies.connection, remedies.retry],
   },
   wrongRange: {
     code: 'QD-2510',
     exit: exitCodes.network,
     what: 'the hub sent a different byte range than requested',
     hint: 'a proxy or mirror may be at fault: try --hub-url; valid downloads are kept',
+    remedies: [remedies.connection, remedies.retry],
   },
   wrongLength: {
     code: 'QD-2511',
     exit: exitCodes.network,
     what: 'the hub sent more or fewer bytes than announced',
     hint: 'a proxy or mirror may be at fault: try --hub-url; valid downloads are kept',
+    remedies: [remedies.connection, remedies.retry],
   },
   changed: {
     code: 'QD-2512',
     exit: exitCodes.network,
     what: 'the hub sent a different version of the file than requested',
     hint: 'a mirror may lag behind: try --hub-url; valid downloads are kept',
+    remedies: [remedies.connection, remedies.retry],
   },
   encoded: {
     code: 'QD-2513',
     exit: exitCodes.network,
     what: 'the hub sent compressed data, which was not requested',
     hint: 'a proxy or mirror may be at fault: try --hub-url; valid downloads are kept',
+    remedies: [remedies.connection, remedies.retry],
   },
   digestMismatch,
   fileMissing: {
@@ -135,11 +154,12 @@ export const hubFaults = {
     exit: exitCodes.input,
     what: 'the hub sent an invalid list of files',
     hint: 'check --hub-url',
+    remedies: [remedies.connection, remedies.retry],
   },
   badUrl: {
     code: 'QD-2517',
     exit: exitCodes.usage,
-    what: '--hub-url (or HF_ENDPOINT) cannot be used',
+    what: 'the address of the hub cannot be used',
     hint: 'use the URL of a hub: https://huggingface.co',
   },
   badToken: {
@@ -147,6 +167,7 @@ export const hubFaults = {
     exit: exitCodes.usage,
     what: 'this is not a token',
     hint: 'a token is one line of letters and digits: HF_TOKEN=hf_…',
+    remedies: [remedies.token],
   },
   noSpace: {
     code: 'QD-2519',
@@ -154,6 +175,7 @@ export const hubFaults = {
     exit: exitCodes.environment,
     what: 'the data directory has no space for the files of the repository',
     hint: 'free some space, or choose another directory with --data; finished downloads are kept',
+    remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
   },
   storeFailed: {
     code: 'QD-2520',
@@ -161,6 +183,7 @@ export const hubFaults = {
     exit: exitCodes.environment,
     what: 'downloaded files cannot be written to the data directory',
     hint: 'check its permissions and its disk; the same command continues',
+    remedies: [step('check the permissions and the disk of that folder'), remedies.retry],
   },
   otherBytes: {
     code: 'QD-2523',
@@ -173,6 +196,7 @@ export const hubFaults = {
     exit: exitCodes.usage,
     what: 'the proxy set in the environment cannot be used',
     hint: 'write it as HTTPS_PROXY=http://HOST:PORT, or add the hub to NO_PROXY',
+    remedies: [step('correct the proxy settings of this computer, and start quantd again')],
   },
   offline: handledFaults.hubOffline,
   cacheDiffers: {
@@ -180,11 +204,13 @@ export const hubFaults = {
     exit: exitCodes.mismatch,
     what: "a file in the hub's cache on this machine does not match the repository",
     hint: 'run the same command again: it will use a fresh download of the file',
+    remedies: [remedies.retry],
   },
   inUse: {
     code: 'QD-2521',
     exit: exitCodes.environment,
     what: 'another run of this daemon is reading the same repository',
     hint: 'wait for it to finish: quantd status',
+    remedies: [step('wait a while'), remedies.retry],
   },
 } as const satisfies Record<string, FaultKind>;

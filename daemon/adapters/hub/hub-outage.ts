@@ -1,5 +1,6 @@
 /** Decides how long a run waits for a hub that is down, and tells the user once for all its requests. */
 
+import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type Passing, StorageRefusal } from './hub-replies.ts';
@@ -12,13 +13,13 @@ export const QUIET_MS_MAX = 10_000;
 export class Outage {
   /** Aborts when the run is interrupted. */
   readonly signal: AbortSignal;
-  readonly #notify: (text: string) => void;
+  readonly #notify: Notify;
   readonly #transfer: 'download' | 'upload';
   /** The requests that have been failing for a while. */
   readonly #waiting = new Set<symbol>();
 
   constructor(
-    notify: (text: string) => void,
+    notify: Notify,
     signal = new AbortController().signal,
     transfer: 'download' | 'upload' = 'download',
   ) {
@@ -50,6 +51,7 @@ export class Outage {
     if (this.#waiting.size === 0) {
       this.#notify(
         `waiting for the hub (${detail.why}); retrying for up to ${OUTAGE_HOURS_MAX} hours`,
+        'outage',
       );
     }
     this.#waiting.add(request);
@@ -58,7 +60,7 @@ export class Outage {
   /** The request has received data. */
   recover(request: symbol): void {
     if (this.#waiting.delete(request) && this.#waiting.size === 0) {
-      this.#notify(`the hub is back; the ${this.#transfer} continues`);
+      this.#notify(`the hub is back; the ${this.#transfer} continues`, 'recovery');
     }
   }
 

@@ -8,7 +8,8 @@
  * look the same, with status 401.
  */
 
-import { FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { type FaultDetail, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { type Remedy, remedies, step, toHint } from '../../../proto/remedy.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import { hubFaults } from './hub-faults.ts';
 
@@ -95,9 +96,8 @@ export function faultOfReply(response: Response, text: string, asked: Asked): Er
   if (status === 416) return new Passing(new FaultError(hubFaults.wrongRange, { file, why }));
   if (!asked.isHub) return refusalOfStorage(status, why, asked);
   const kind = statedKind(response, why, asked) ?? kindOf(response, asked);
-  const hint = hintOf(kind, asked);
   const place = kind === hubFaults.fileMissing ? file : asked.repository;
-  return new FaultError(kind, { file: place, why, hint });
+  return new FaultError(kind, { file: place, why, ...adviseOn(kind, asked) });
 }
 
 function refusalOfStorage(status: number, reason: string, asked: Asked): StorageRefusal {
@@ -134,7 +134,9 @@ function kindOf(response: Response, { hasToken, file }: Asked): FaultKind {
     case 'EntryNotFound':
       return hubFaults.fileMissing;
     case 'GatedRepo':
-      return hasToken ? hubFaults.licenceNotAccepted : hubFaults.tokenWanted;
+      if (!hasToken) return hubFaults.tokenWanted;
+      // The hub answers 403 to an account that it knows.
+      return response.status === 401 ? hubFaults.tokenRefused : hubFaults.licenceNotAccepted;
   }
   // The hub itself always gives a reason.
   const isUnexplained = !response.headers.has('x-error-code') && !response.headers.has(MESSAGE);
@@ -148,24 +150,31 @@ function kindOf(response: Response, { hasToken, file }: Asked): FaultKind {
   return hubFaults.unexpectedReply;
 }
 
-function hintOf(kind: FaultKind, asked: Asked): string | undefined {
+function adviseOn(kind: FaultKind, asked: Asked): Pick<FaultDetail, 'hint' | 'remedies'> {
   const { page, expired, forwardedTo, isMirror, hasToken } = asked;
   const needsToken = kind === hubFaults.tokenWanted || kind === hubFaults.repositoryMissing;
   if (needsToken && forwardedTo !== undefined) {
-    return `the mirror only forwards to ${forwardedTo}, which does not get your token; for a gated or private model, set HF_TOKEN and use --hub-url ${forwardedTo}`;
+    const cause = `the mirror only forwards to ${forwardedTo}, which does not get your token`;
+    return {
+      hint: `${cause}; for a gated or private model, set HF_TOKEN and use --hub-url ${forwardedTo}`,
+      remedies: [step(`${cause}; for a gated or private model, start quantd without the mirror`)],
+    };
   }
   if (kind === hubFaults.tokenRefused && expired !== undefined) {
-    return `the login in ${expired} has expired: hf auth login, then run the same command again`;
+    return {
+      hint: `the login in ${expired} has expired: hf auth login, then run the same command again`,
+      remedies: [step('your stored login has expired'), remedies.token],
+    };
   }
-  if (kind === hubFaults.licenceNotAccepted) {
-    return `accept its licence at ${page}, then run the same command again`;
-  }
+  const licence: Remedy = { kind: 'licence', url: page };
+  if (kind === hubFaults.licenceNotAccepted) return { remedies: [licence, remedies.retry] };
   const unsent = isMirror && !hasToken ? LOGIN_NOT_SENT : '';
   if (kind === hubFaults.tokenWanted) {
-    return `accept its licence at ${page}, then set HF_TOKEN, or use --hub-token-file FILE${unsent}`;
+    const steps = [licence, remedies.token];
+    return { hint: toHint(steps) + unsent, remedies: steps };
   }
   const mayNeedToken = kind === hubFaults.repositoryMissing || kind === hubFaults.forbidden;
-  return mayNeedToken ? `${kind.hint}${unsent}` : undefined;
+  return mayNeedToken ? { hint: kind.hint + unsent } : {};
 }
 
 function sentenceOf(message: string): string {

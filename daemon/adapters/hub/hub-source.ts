@@ -11,6 +11,7 @@
  */
 
 import { dirname, join } from 'node:path';
+import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
@@ -56,7 +57,7 @@ interface HubSourceOptions extends HubHashOptions {
   readonly cachedBytes?: () => Promise<number>;
   readonly dryRun?: boolean;
   /** Tells the user of a run that it is waiting for the hub. Without it, an outage ends the download. */
-  readonly notify?: (text: string) => void;
+  readonly notify?: Notify;
   readonly signal?: AbortSignal;
   readonly onClosed?: () => void;
 }

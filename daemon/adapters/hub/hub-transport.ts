@@ -9,6 +9,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { isPublicHub } from '../../../proto/requests/hub-access.ts';
 import { bundledFetch } from './connection/bundled-fetch.ts';
@@ -30,7 +31,7 @@ interface HubTransportOptions {
   /** Sends requests through a proxy, or refuses them; without it they are sent directly. */
   readonly send?: typeof fetch;
   /** Tells the user of a long wait. */
-  readonly notify?: ((text: string) => void) | undefined;
+  readonly notify?: Notify | undefined;
   /** Replaces the pauses in tests. */
   readonly wait?: (milliseconds: number, signal: AbortSignal | undefined) => Promise<void>;
 }
@@ -333,7 +334,10 @@ export class HubTransport {
       this.#token === undefined && detail.why?.startsWith('status 429')
         ? '; everybody at this IP address shares one limit, and a token (HF_TOKEN) has its own'
         : '';
-    this.#notify?.(`waiting ${Math.round(waitMs / 1000)} s for the hub (${detail.why})${advice}`);
+    this.#notify?.(
+      `waiting ${Math.round(waitMs / 1000)} s for the hub (${detail.why})${advice}`,
+      'waiting',
+    );
   }
 
   async #once(

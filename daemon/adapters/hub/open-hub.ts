@@ -9,6 +9,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
+import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import {
   HUB_PREFIX,
@@ -68,7 +69,7 @@ interface OpenHubOptions extends HubHashOptions {
   /** With `dryRun`: the source may stay open for hours, so it must not block other runs. */
   readonly isLongLived?: boolean;
   /** Tells the user of a run that it is waiting for the hub. */
-  readonly notify?: (text: string) => void;
+  readonly notify?: Notify;
   /** The bandwidth limit of a guest. */
   readonly pace?: Pace | undefined;
   /** Aborts the requests. */
@@ -174,11 +175,7 @@ function readLogin(path: string): string | undefined {
 }
 
 /** @throws FaultError QD-2517, QD-2518 */
-export function transportOf(
-  repository: string,
-  given: HubAccess,
-  notify?: (text: string) => void,
-): HubTransport {
+export function transportOf(repository: string, given: HubAccess, notify?: Notify): HubTransport {
   // A stored run, or the daemon's own settings, may pair a login with a mirror.
   const { url = PUBLIC_HUB_URL, login, offline, ...access } = restrictLogin(given);
   const token = (login === undefined ? undefined : readLogin(login)) ?? access.token;

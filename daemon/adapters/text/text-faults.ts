@@ -15,13 +15,13 @@ export const textFaults = {
   templateTooSlow: {
     code: 'QD-8434',
     exit: exitCodes.input,
-    what: 'the chat template of SOURCE takes too long',
+    what: 'the chat template of the model takes too long',
     hint: handledFaults.badTemplate.hint,
   },
   renderedTooLong: {
     code: 'QD-8435',
     exit: exitCodes.input,
-    what: 'the chat template of SOURCE produces too much text for one conversation',
+    what: 'the chat template of the model produces too much text for one conversation',
     hint: `use shorter conversations, or ${handledFaults.badTemplate.hint}`,
   },
 } as const satisfies Record<string, FaultKind>;

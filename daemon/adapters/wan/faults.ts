@@ -12,8 +12,8 @@ export const wanFaults = inArea('cluster', {
   forbidden: {
     code: 'QD-8282',
     exit: exitCodes.usage,
-    what: 'QUANTD_DHT forbids the public DHT on this machine',
-    hint: 'use your own DHT node: --dht HOST:PORT',
+    what: 'the public DHT is forbidden on this machine',
+    hint: 'QUANTD_DHT forbids it; use your own DHT node: --dht HOST:PORT',
   },
   badDhtNode: {
     code: 'QD-8283',

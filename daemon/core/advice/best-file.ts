@@ -85,8 +85,9 @@ export function adviceOn(
   model: Model,
   fits: MemoryLimit | undefined,
   encoders?: Recommendation['mmproj'],
+  tokens = fits?.context,
 ): Recommendation | undefined {
-  const context = fits?.context ?? contextOf(model, FITS_CONTEXT);
+  const context = tokens ?? contextOf(model, FITS_CONTEXT);
   const fitting = fits ? files.filter((file) => spareBytes(model, file, fits) >= 0) : [];
   const file =
     bestWithin(candidatesOf(fitting, model, context), Infinity)?.file ?? recommended(files, model);

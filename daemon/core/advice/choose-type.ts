@@ -6,6 +6,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import {
+  type ChoiceAdvice,
   type ChoiceReport,
   type ChosenType,
   type FileLimits,
@@ -14,7 +15,6 @@ import {
   type TypeChoice,
 } from '../../../proto/reports/choice.ts';
 import type { GpuMemory, MemoryLimit } from '../../../proto/requests/requests.ts';
-import { sizeText } from '../../../proto/sizes.ts';
 import { assert } from '../../util/assert.ts';
 import { MIX } from '../calibration/text-blend.ts';
 import { rowBytes } from '../gguf/block-types.ts';
@@ -42,7 +42,7 @@ import {
   onGpu,
   sizedFile,
 } from './memory.ts';
-import { spareBytes, VRAM_HINT } from './memory-limit.ts';
+import { spareBytes } from './memory-limit.ts';
 import { llamaLine, modelArguments, useOf } from './model-use.ts';
 import { BANDWIDTH, neededRamGb, type Placement, placeFile } from './offload.ts';
 import { nominalBits, typeAdvice } from './type-advice.ts';
@@ -110,21 +110,19 @@ export function chooseType(question: Question): ChoiceReport {
     usable !== undefined &&
       (recommended ?? best)?.ftype === 'Q8_0' &&
       'this Q8_0 file fits as it is, so there is nothing to make',
-    longest < context && `the model was trained for at most ${longest} tokens`,
     isEncoderOnly(model.shape) &&
       'Q8_0 is the right choice for an embedder or reranker: it is nearly exact, and smaller types save little',
-    importance === undefined &&
-      !isEncoderOnly(model.shape) &&
-      'quantd cannot compute an importance matrix for this model; without --imatrix, expect more loss than shown',
     planned.some(({ fallbacks }) => fallbacks > 0) &&
       'some rows are not a multiple of 256, so K and IQ types are larger than usual and lose less',
-    context > SHORT_CONTEXT &&
-      shorter !== undefined &&
-      shorter !== best?.ftype &&
-      `with --fits-ctx ${SHORT_CONTEXT}, ${shorter} fits`,
-    ...(gpu ? speedNotices(best, recommended) : vramNotices(types, fitsBytes)),
+    ...(gpu ? speedNotices(best, recommended) : []),
     best?.ftype.startsWith('IQ') === true && IQ_OR_K,
   ].filter((text) => text !== false);
+  const advice = [
+    longest < context && ({ kind: 'trained-context', tokens: longest } as const),
+    importance === undefined && !isEncoderOnly(model.shape) && ({ kind: 'imatrix' } as const),
+    ...adviseOnContext(shorter, best, context),
+    ...(gpu ? [] : adviseOnVram(types, fitsBytes)),
+  ].filter((one) => one !== false);
   return {
     model: name,
     architecture: model.shape.architecture,
@@ -143,6 +141,7 @@ export function chooseType(question: Question): ChoiceReport {
     best: best && withCommand(best),
     recommended: recommended && withCommand(recommended),
     notices,
+    advice,
   };
 }
 
@@ -233,16 +232,25 @@ function speedNotices(best: TypeChoice | undefined, faster: TypeChoice | undefin
   return [`${faster.ftype} should run about ${speedup.toFixed(1)} times as fast as ${best.ftype}`];
 }
 
+/** @param ftype the best type that fits with a short context */
+function adviseOnContext(
+  ftype: string | undefined,
+  best: TypeChoice | undefined,
+  context: number,
+): ChoiceAdvice[] {
+  if (context <= SHORT_CONTEXT || ftype === undefined || ftype === best?.ftype) return [];
+  return [{ kind: 'shorter-context', tokens: SHORT_CONTEXT, ftype }];
+}
+
 /** Without `--vram`, the memory may still be a graphics card. */
-function vramNotices(types: readonly TypeChoice[], fitsBytes: number): string[] {
+function adviseOnVram(types: readonly TypeChoice[], fitsBytes: number): ChoiceAdvice[] {
   const bestOnGpu = types.find(({ onGpu }) => onGpu.gpuBytes <= fitsBytes);
   const usual = types.find(({ ftype }) => ftype === USUAL_TYPE);
-  return [
-    bestOnGpu !== undefined &&
-      bestOnGpu !== types.find(({ fits }) => fits) &&
-      `if this memory is VRAM, ${bestOnGpu.ftype} fits too: llama.cpp keeps ${sizeText(bestOnGpu.onGpu.cpuBytes)} in RAM`,
-    usual?.expertsOnCpu !== undefined && !usual.fits && VRAM_HINT,
-  ].filter((text) => text !== false);
+  const advice: ChoiceAdvice[] = [];
+  if (bestOnGpu !== undefined && bestOnGpu !== types.find(({ fits }) => fits))
+    advice.push({ kind: 'if-vram', ftype: bestOnGpu.ftype, cpuBytes: bestOnGpu.onGpu.cpuBytes });
+  if (usual?.expertsOnCpu !== undefined && !usual.fits) advice.push({ kind: 'card-and-ram' });
+  return advice;
 }
 
 /** From the model's headers alone, without the few keys and types that an imatrix changes. */

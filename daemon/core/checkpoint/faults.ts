@@ -1,6 +1,7 @@
 /** Faults of a checkpoint's files: QD-21xx for safetensors, QD-22xx for all others. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 const exit = exitCodes.input;
 const again = 'download the file again: hf download REPO FILE --local-dir SOURCE';
@@ -47,6 +48,7 @@ export const checkpointFaults = {
     exit,
     what: 'a safetensors file is shorter than its header says',
     hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   tensorFileLonger: {
     code: 'QD-2108',
@@ -95,6 +97,7 @@ export const checkpointFaults = {
     exit,
     what: 'a part of a file is missing: it contains only zeros',
     hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   headerTooLong: {
     code: 'QD-2116',
@@ -106,8 +109,9 @@ export const checkpointFaults = {
   configMissing: {
     code: 'QD-2201',
     exit,
-    what: 'SOURCE has no config.json',
+    what: 'the model has no config.json',
     hint: 'pass the directory created by hf download REPO --local-dir SOURCE',
+    remedies: [step('choose the folder that has config.json and the .safetensors files')],
   },
   fileTooLarge: {
     code: 'QD-2202',
@@ -144,6 +148,7 @@ export const checkpointFaults = {
     exit,
     what: 'a file is only a Git LFS pointer, its content was not fetched',
     hint: 'run git lfs pull in SOURCE, or hf download REPO --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   notText: {
     code: 'QD-2208',
@@ -163,6 +168,7 @@ export const checkpointFaults = {
     exit,
     what: 'the index of the tensor files is invalid',
     hint: 'download it again: hf download REPO model.safetensors.index.json --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   shardNameWrong: {
     code: 'QD-2212',
@@ -175,67 +181,77 @@ export const checkpointFaults = {
     exit,
     what: 'a tensor file is missing',
     hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   shardExtra: {
     code: 'QD-2214',
     exit,
-    what: 'SOURCE contains several complete sets of tensor files',
+    what: 'the model contains several complete sets of tensor files',
     hint: 'pass any file of the set you want: SOURCE/FILE.safetensors',
+    remedies: [step('enter the path of one .safetensors file of the model that you want')],
   },
   tensorNotIndexed: {
     code: 'QD-2215',
     exit,
     what: 'a tensor file contains a tensor that is not in the index',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
+    remedies: [remedies.download],
   },
   duplicateTensor: {
     code: 'QD-2216',
     exit,
     what: 'two tensor files hold a tensor of the same name',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
+    remedies: [remedies.download],
   },
   tensorElsewhere: {
     code: 'QD-2217',
     exit,
     what: 'a tensor is not in the file that the index lists for it',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
+    remedies: [remedies.download],
   },
   tensorMissing: {
     code: 'QD-2218',
     exit,
     what: 'a tensor that the index names is in none of the files',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
+    remedies: [remedies.download],
   },
 
   noTensorFiles: {
     code: 'QD-2221',
     exit,
-    what: 'SOURCE has neither .safetensors files nor pytorch_model.bin',
+    what: 'the model has neither .safetensors files nor pytorch_model.bin',
     hint: 'pass the directory created by hf download REPO --local-dir SOURCE',
+    remedies: [step('choose the folder that has config.json and the .safetensors files')],
   },
   pickleOnly: {
     code: 'QD-2222',
     exit,
-    what: 'SOURCE stores its tensors in a Python pickle that quantd cannot read as plain data',
+    what: 'the model stores its tensors in a Python pickle that quantd cannot read as plain data',
     hint: 'use a release with .safetensors files; if you trust this one, load it with transformers (from_pretrained) and save it again (save_pretrained)',
   },
   severalWithoutIndex: {
     code: 'QD-2223',
     exit,
-    what: 'SOURCE has several tensor files, and nothing says which one is the model',
+    what: 'the folder has several tensor files, and nothing says which one is the model',
     hint: 'name it: SOURCE/FILE.safetensors; or fetch the index: hf download REPO model.safetensors.index.json --local-dir SOURCE',
+    remedies: [step('enter the path of one .safetensors file of the model that you want')],
   },
   alreadyGguf: {
     code: 'QD-2224',
     exit,
-    what: 'SOURCE is a folder or repository of GGUFs, not a checkpoint',
+    what: 'this is a folder or repository of GGUFs, not a checkpoint',
     hint: 'pass the checkpoint that they were made from, or one of the files',
+    remedies: [remedies.original],
   },
   tokenizerMissing: {
     code: 'QD-2225',
     exit,
-    what: 'SOURCE lacks a file of the tokenizer',
+    what: 'the model lacks a file of the tokenizer',
     hint: 'download it: hf download REPO tokenizer.json tokenizer_config.json --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   quantized: {
     code: 'QD-2226',
@@ -270,13 +286,14 @@ export const checkpointFaults = {
   ownForm: {
     code: 'QD-2231',
     exit,
-    what: "SOURCE has the weights only in Mistral's native format",
+    what: "the model has its weights only in Mistral's native format",
     hint: "the same repository has them as model-*.safetensors: hf download REPO --include 'model*' --local-dir SOURCE",
+    remedies: [remedies.download],
   },
   fileOfHub: {
     code: 'QD-2232',
     exit,
-    what: 'SOURCE is a .safetensors file, which is only a part of a model',
+    what: 'this is a .safetensors file, which is only a part of a model',
     hint: 'give its repository: org/name',
   },
   pytorchDamaged: {

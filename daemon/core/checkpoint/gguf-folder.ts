@@ -10,6 +10,7 @@ import {
   listModelFiles,
   nameInRepository,
 } from '../../../proto/published-names.ts';
+import type { Remedy } from '../../../proto/remedy.ts';
 import { checkpointFaults } from './faults.ts';
 
 export interface GgufFolder {
@@ -31,13 +32,22 @@ export function hasOnlyGgufs(error: unknown, { files }: GgufFolder): boolean {
 export function offerSources(folder: GgufFolder, card: unknown): FaultError {
   const checkpoint = findCheckpoint(card);
   const precise = findPreciseFile(folder.files);
-  const offers = [
-    ...(checkpoint === undefined ? [] : [`the checkpoint that its card names, ${checkpoint}`]),
-    ...(precise === undefined ? [] : [`its most precise file, ${nameOf(folder, precise)}`]),
-  ];
+  const offers: Remedy[] = [];
+  if (checkpoint !== undefined)
+    offers.push({
+      kind: 'source',
+      source: checkpoint,
+      label: 'the checkpoint that its card names',
+    });
+  if (precise !== undefined)
+    offers.push({
+      kind: 'source',
+      source: nameOf(folder, precise),
+      label: 'its most precise file',
+    });
   return new FaultError(checkpointFaults.alreadyGguf, {
     why: describeFiles(folder),
-    ...(offers.length > 0 && { hint: `pass ${offers.join(', or ')}` }),
+    ...(offers.length > 0 && { remedies: offers }),
   });
 }
 
@@ -45,7 +55,8 @@ export function offerSources(folder: GgufFolder, card: unknown): FaultError {
 export function offerFiles(folder: GgufFolder): { why: string; hint: string } | undefined {
   const [example] = [...findTagged(folder.files, 'latest'), ...listModelFiles(folder.files)];
   if (example === undefined) return undefined;
-  return { why: describeFiles(folder), hint: `name one of them: ${nameOf(folder, example)}` };
+  const hint = `name one of them: ${shellWord(nameOf(folder, example))}`;
+  return { why: describeFiles(folder), hint };
 }
 
 function describeFiles({ files }: GgufFolder): string {
@@ -55,7 +66,7 @@ function describeFiles({ files }: GgufFolder): string {
 }
 
 function nameOf({ name, isRepository, files }: GgufFolder, file: string): string {
-  return shellWord(isRepository ? nameInRepository(name, file, files) : `${name}/${file}`);
+  return isRepository ? nameInRepository(name, file, files) : `${name}/${file}`;
 }
 
 /** The base of a fine-tune or a merge is another model. */

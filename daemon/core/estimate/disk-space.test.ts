@@ -9,7 +9,7 @@ const other = { id: 'other', freeBytes: 10 * GIB };
 
 test('detects parts that fit on the disk separately but not together', () => {
   const outputs = { name: 'outputs', bytes: 6 * GIB };
-  const source = { name: 'SOURCE', bytes: 5 * GIB };
+  const source = { name: 'download', bytes: 5 * GIB };
   expect(missingSpace([{ ...outputs, disk: one }])).toBeUndefined();
   expect(
     missingSpace([
@@ -23,7 +23,7 @@ test('detects parts that fit on the disk separately but not together', () => {
       { ...source, disk: one },
     ]),
   ).toBe(
-    '6.00 GiB of outputs and 5.00 GiB of SOURCE must be written to one disk, which has 10.0 GiB free; free another 1.07 GiB, since quantd keeps 64.0 MiB in reserve',
+    '6.00 GiB of outputs and 5.00 GiB of download must be written to one disk, which has 10.0 GiB free; free another 1.07 GiB, since quantd keeps 64.0 MiB in reserve',
   );
 });
 

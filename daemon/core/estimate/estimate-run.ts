@@ -9,7 +9,7 @@
 import type {
   EstimatedPeer,
   EstimateFault,
-  Remedy,
+  Headroom,
   RunEstimate,
 } from '../../../proto/events/estimate.ts';
 import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts';
@@ -146,7 +146,7 @@ function toEstimateFault(
 }
 
 /** The remedy with the machine's name in place of its id. */
-function named({ peers }: EstimateRequest, remedy: FitRemedy): Remedy {
+function named({ peers }: EstimateRequest, remedy: FitRemedy): Headroom {
   if (!('peer' in remedy)) return remedy;
   const { peer, ...rest } = remedy;
   return { ...rest, name: peers.find((offer) => offer.peer === peer)?.name ?? peer };

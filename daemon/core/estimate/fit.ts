@@ -6,7 +6,7 @@
  * A remedy is suggested only if placing the work again with it gives no fault of the same kind.
  */
 
-import type { Remedy } from '../../../proto/events/estimate.ts';
+import type { Headroom } from '../../../proto/events/estimate.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { exitCodes } from '../../../proto/fault.ts';
 import { sizeText } from '../../../proto/sizes.ts';
@@ -22,7 +22,7 @@ import { spreadOutputs } from './spread-outputs.ts';
 
 /** A remedy, with the machine's id in place of its name. */
 export type FitRemedy =
-  | Exclude<Remedy, { readonly name: string }>
+  | Exclude<Headroom, { readonly name: string }>
   | { readonly kind: 'ram' | 'disk'; readonly peer: string; readonly bytes: number };
 
 export interface FitFault {
@@ -141,7 +141,8 @@ function sourceFault(request: EstimateRequest, placed: PlacedWork): Found[] {
   const newMachine = machineFor(request, missing);
   const here: FitRemedy[] = [{ kind: 'compute-here' }];
   if (peers.length === 0) {
-    const why = 'the machine with SOURCE has no worker threads, and no other machine is connected';
+    const why =
+      'the machine with the model has no worker threads, and no other machine is connected';
     return [{ kind: estimateFaults.nobody, why, candidates: () => [newMachine, here] }];
   }
   const why =

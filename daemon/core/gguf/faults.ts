@@ -1,6 +1,7 @@
 /** Everything that can be wrong with a GGUF: QD-31xx when reading one, QD-32xx when laying one out. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 
 const { input } = exitCodes;
 const again = 'download or copy the file again, and compare its SHA-256';
@@ -139,6 +140,7 @@ export const ggufFaults = {
     exit: input,
     what: 'the parts of a split GGUF were joined with cat, which does not make a valid GGUF',
     hint: 'use the original parts: any of them as SOURCE, or quantd merge PART --out FILE.gguf',
+    remedies: [step('use one of the original parts')],
   },
   unwritableKey: {
     code: 'QD-3201',

@@ -1,6 +1,7 @@
 /** Faults of an adapter and its base model. */
 
 import { exitCodes, type FaultDetail, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 import type { UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 
@@ -13,18 +14,21 @@ export const loraFaults = {
     exit,
     what: 'the base model of the adapter cannot be used',
     hint: 'name the unquantized checkpoint that it was trained on: --base ORG/NAME, or --base DIR',
+    remedies: [remedies.base],
   },
   mismatch: {
     code: 'QD-2235',
     exit,
     what: 'the adapter does not fit its base model',
     hint: 'name the model that it was trained on: --base ORG/NAME, or --base DIR',
+    remedies: [remedies.base],
   },
   notApplied: {
     code: 'QD-2236',
     exit,
     what: 'the adapter changes a tensor that no output would contain',
     hint: 'check that the base model is the one that it was trained on',
+    remedies: [remedies.base],
   },
   needsMerge: {
     code: 'QD-2237',

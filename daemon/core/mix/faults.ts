@@ -1,6 +1,7 @@
 /** Faults of mixes. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const mixFaults = {
   tooSmall: {
@@ -8,18 +9,21 @@ export const mixFaults = {
     exit: exitCodes.input,
     what: 'no mix of this model is that small',
     hint: 'give a larger --size or --fits, or a shorter --fits-ctx; quantd choose SOURCE lists what each type needs',
+    remedies: [remedies.quickFile],
   },
   tooLarge: {
     code: 'QD-5602',
     exit: exitCodes.input,
     what: 'no mix of this model is that large',
     hint: 'give a smaller --size, or use --type Q8_0',
+    remedies: [remedies.quickFile],
   },
   unmixable: {
     code: 'QD-5603',
     exit: exitCodes.input,
     what: 'cannot search for a mix',
     hint: 'use --type; quantd choose SOURCE --fits SIZE says which one fits',
+    remedies: [remedies.quickFile],
   },
   sameName: {
     code: 'QD-5604',

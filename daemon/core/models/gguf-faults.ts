@@ -1,6 +1,7 @@
 /** What can be wrong with a GGUF as the source of a run: QD-33xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const ggufModelFaults = {
   noModel: {
@@ -20,12 +21,14 @@ export const ggufModelFaults = {
     exit: exitCodes.usage,
     what: 'a tensor is already quantized and would lose precision again',
     hint: 'quantize the F16, BF16 or F32 GGUF, or add --allow-requantize',
+    remedies: [remedies.original],
   },
   noNumbers: {
     code: 'QD-3304',
     exit: exitCodes.input,
     what: 'a tensor to quantize has a type that this version cannot read',
     hint: "leave it as it is: --tensor-type 'PATTERN=ITS_OWN_TYPE'",
+    remedies: [remedies.original],
   },
   badLayer: {
     code: 'QD-3305',
@@ -56,5 +59,6 @@ export const ggufModelFaults = {
     exit: exitCodes.input,
     what: 'the GGUF does not name its pre-tokenizer, so llama.cpp would split text into the wrong tokens',
     hint: "use the model's checkpoint, or name the rule, such as llama-bpe for Llama 3: add --override-kv tokenizer.ggml.pre=str:RULE, or run quantd retouch FILE --set tokenizer.ggml.pre=str:RULE --in-place",
+    remedies: [remedies.original],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -42,7 +42,7 @@ test('in a single-machine stage, the others show which machine they wait for', (
   expect(lines({ members }, { stage: 'fingerprint', activities: undefined, needs: [] })).toEqual([
     'nas works: hashing the source',
     'pi waits: nas is hashing the source',
-    'box waits: offers no threads (--threads 0)',
+    'box waits: is set not to compute',
   ]);
 });
 

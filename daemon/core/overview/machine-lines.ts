@@ -37,7 +37,7 @@ export interface MachineFacts {
 
 /** `since` is set where the facts know it. */
 export type UntimedLine = Omit<MachineLine, 'since'> & { readonly since?: string };
-type Standing = Pick<UntimedLine, 'state' | 'why' | 'since'>;
+type Standing = Pick<UntimedLine, 'state' | 'why' | 'since' | 'isPaused'>;
 
 // A machine that has work but computes for less than this share of its time is waiting.
 const WORKING_SHARE = 0.15;
@@ -132,7 +132,9 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
 }
 
 function pauseStanding({ pause }: MemberView): Standing | undefined {
-  return pause === undefined ? undefined : { state: 'waits', why: `is paused ${pause}` };
+  return pause === undefined
+    ? undefined
+    : { state: 'waits', why: `is paused ${pause}`, isPaused: true };
 }
 
 function absenceOf({ why, lastSeen }: MemberView): Standing {
@@ -156,7 +158,7 @@ function standingOf(
   }
   if (!isSelf && cluster.state !== 'coordinator' && !run.activities?.has(member.peer))
     return waits('has no part in this run');
-  if (threads === 0) return waits('offers no threads (--threads 0)');
+  if (threads === 0) return waits('is set not to compute');
   if (run.activities === undefined) return waits(`${cluster.name} is ${stage}`);
   const activityOf = (one: MemberView) => run.activities?.get(one.isSelf ? 'local' : one.peer);
   const computes = (one: MemberView): boolean =>
@@ -190,5 +192,5 @@ function idleStanding(
   // A member may start its own runs.
   if (!isSelf && computing !== undefined && computing >= BUSY_SHARE)
     return { state: 'works', why: 'computing, but not for a run of this machine' };
-  return { state: 'idle', why: 'there is no run' };
+  return { state: 'idle', why: 'ready for work' };
 }

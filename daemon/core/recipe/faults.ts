@@ -1,6 +1,7 @@
 /** Faults of recipes: an unknown name, a bad pattern, or a type that cannot be made. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const recipeFaults = {
   unknownFtype: {
@@ -32,6 +33,7 @@ export const recipeFaults = {
     exit: exitCodes.input,
     what: 'the rows of a tensor do not divide into whole blocks of its type',
     hint: 'give this tensor another type with --tensor-type, or choose another ftype',
+    remedies: [remedies.quickFile],
   },
   layerUnknown: {
     code: 'QD-4106',
@@ -44,6 +46,7 @@ export const recipeFaults = {
     exit: exitCodes.usage,
     what: 'a type needs an importance matrix, and there is none',
     hint: 'add --calibration default, which computes one first; or give one that covers these tensors: --imatrix FILE',
+    remedies: [remedies.quickFile],
   },
   noExperts: {
     code: 'QD-4109',
@@ -74,6 +77,7 @@ export const recipeFaults = {
     exit: exitCodes.usage,
     what: 'this version cannot make a type that the ftype gives to a tensor',
     hint: 'choose another ftype, or give the tensor another type with --tensor-type',
+    remedies: [remedies.quickFile],
   },
   noMatch: {
     code: 'QD-4113',

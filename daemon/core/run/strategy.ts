@@ -209,7 +209,7 @@ function planSingle(run: RunConditions): Strategy {
   const { data, out } = disks;
   const { calibration: pass } = spec.passes;
   const downloadBytes = machines.workersDownload ? 0 : weights.missingBytes;
-  const download = { name: 'SOURCE', bytes: downloadBytes, disk: data };
+  const download = { name: 'download', bytes: downloadBytes, disk: data };
   const trials = { name: 'trials', bytes: disks.trialBytes, disk: out };
   const sums = pass ? calibrationBytes(pass, machines.workers, ALL_LAYERS) : 0;
   const matrix = { name: 'matrix', bytes: matrixBytes(pass), disk: out };
@@ -228,7 +228,7 @@ function planSingle(run: RunConditions): Strategy {
 function planWindows(run: RunConditions, sharesSweeps: boolean): Strategy {
   const { weights, disks, machines, begun } = run;
   const smallest = weights.cutWindows();
-  const download = { name: 'SOURCE', bytes: weights.missingBytes, disk: disks.data };
+  const download = { name: 'download', bytes: weights.missingBytes, disk: disks.data };
   const required = [disks.outputs, download, ...disks.head];
   const listParts = sharesSweeps ? listSharedParts : listStagedParts;
   const placeIn = planHomes(run, smallest);
@@ -339,7 +339,7 @@ function fitsWhole(run: RunConditions, plan: DiskPlan): boolean {
     shared + remoteOutputBytes(spec) - machines.workersBytes,
   );
   const emptied = data && { ...data, freeBytes: data.freeBytes + disks.cachedBytes };
-  const parts = [disks.outputs, ...plan.temporary, { name: 'SOURCE', bytes: rest, disk: data }];
+  const parts = [disks.outputs, ...plan.temporary, { name: 'download', bytes: rest, disk: data }];
   const onEmptied = parts.map((part) =>
     part.disk?.id === data?.id ? { ...part, disk: emptied } : part,
   );

@@ -244,7 +244,7 @@ function predict(run: RunConditions, layout: StreamLayout): StreamPlan {
   const bytes = Math.min(missingBytes, Math.max(lastPeakBytes, excessBytes));
   return {
     ...layout,
-    temporary: [{ name: 'SOURCE', bytes, disk: data }, ...layout.work],
+    temporary: [{ name: 'download', bytes, disk: data }, ...layout.work],
     peakBytes: Math.min(missingBytes, peakBytes),
     downloadBytes: sweeps.reduce((sum, sweep) => sum + sweep.downloadBytes, 0),
   };

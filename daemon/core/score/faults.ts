@@ -1,6 +1,7 @@
 /** Faults of scoring. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const scoreFaults = {
   unscorable: {
@@ -26,11 +27,12 @@ export const scoreFaults = {
     exit: exitCodes.input,
     what: 'the repository got a new commit during the run',
     hint: 'run the same command again to continue with that commit',
+    remedies: [remedies.retry],
   },
   lossySource: {
     code: 'QD-5315',
     exit: exitCodes.input,
-    what: 'SOURCE has fewer than 8 bits per weight, so it cannot stand for the original model',
+    what: 'the source has fewer than 8 bits per weight, so it cannot stand for the original model',
     hint: 'the first argument is the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0',
   },
 } as const satisfies Record<string, FaultKind>;

@@ -9,6 +9,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Notice } from '../../../proto/events/notices.ts';
 import { detail, isDefect } from '../../../proto/events/notices.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
+import { type Remedy, step } from '../../../proto/remedy.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
 import { findKeyDefects } from '../../core/advice/embedder-defects.ts';
@@ -246,7 +247,11 @@ function withConversionHint(
   const hint =
     'quantize and release work from its GGUF, also with --imatrix FILE from llama-imatrix; calibration, scores, mixes and --refine do not. ' +
     `If llama.cpp supports the model, convert it: ${command}`;
-  return new FaultError(error.kind, { ...error.detail, hint });
+  const remedies: Remedy[] = [
+    step('a quick file can still be made from its BF16 or F16 GGUF: paste the address of one'),
+    { kind: 'command', purpose: 'if llama.cpp supports the model, convert it', line: command },
+  ];
+  return new FaultError(error.kind, { ...error.detail, hint, remedies });
 }
 
 function hintForHubFile(repository: string, file: string): string {

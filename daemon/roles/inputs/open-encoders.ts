@@ -97,7 +97,7 @@ async function readEncoders(
   signal: AbortSignal,
 ): Promise<Model> {
   if (checkpoint === undefined || called === undefined) {
-    const why = 'vision and audio encoders need a checkpoint, but SOURCE is a GGUF';
+    const why = 'vision and audio encoders need a checkpoint, but the model is a GGUF';
     throw new FaultError(modelFaults.noEncoders, { why, hint: "pass the model's checkpoint" });
   }
   const read = async (file: string) => {

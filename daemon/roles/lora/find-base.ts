@@ -4,6 +4,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import type { AdapterConfig } from '../../core/lora/adapter-config.ts';
@@ -75,8 +76,14 @@ export async function openBase(
       const advice = isPinned
         ? `, at the revision in the key ${config.revisionKey} of ${ADAPTER_FILE}. For its main branch, add --base ${repository}. Otherwise`
         : ' (--base names another)';
-      const hint = `${shown(name)} is the adapter's base model${advice}: ${error.toMessage().hint}`;
-      throw new FaultError(error.kind, { ...error.detail, hint }, { cause: error });
+      const { hint: own, remedies: known = [] } = error.toMessage();
+      const role = `${shown(name)} is the adapter's base model`;
+      const detail = {
+        ...error.detail,
+        hint: `${role}${advice}: ${own}`,
+        remedies: [step(role), ...known, remedies.base],
+      };
+      throw new FaultError(error.kind, detail, { cause: error });
     }
   }
   const stated = shown(given ?? config.base);

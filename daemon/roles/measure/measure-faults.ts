@@ -1,6 +1,7 @@
 /** Faults of computing the importance matrix. */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 
 export const measureFaults = {
@@ -10,6 +11,7 @@ export const measureFaults = {
     exit: exitCodes.environment,
     what: 'not enough memory to run one chunk through a layer',
     hint: 'offer more memory with --ram, or use shorter chunks (--ctx 256)',
+    remedies: [remedies.addMachine],
   },
   weightsMissing: {
     code: 'QD-5302',
@@ -17,6 +19,7 @@ export const measureFaults = {
     exit: exitCodes.network,
     what: 'the weights of a layer could not be fetched',
     hint: 'check quantd peers: the machine that reads SOURCE must stay connected',
+    remedies: [step('check the other machines'), remedies.retry],
   },
   noStage: {
     code: 'QD-5303',
@@ -24,6 +27,7 @@ export const measureFaults = {
     exit: exitCodes.environment,
     what: 'no machine has enough space for a layer of the model',
     hint: 'offer more disk (quantd limits --disk 50GiB) or invite another machine: quantd invite',
+    remedies: [remedies.addMachine],
   },
   nothingLeft: {
     code: 'QD-5304',
@@ -36,6 +40,7 @@ export const measureFaults = {
     exit: exitCodes.usage,
     what: 'an importance matrix cannot be computed from this GGUF',
     hint: 'pass the original checkpoint, or a BF16, F16, F32 or Q8_0 GGUF of a supported family; or run llama-imatrix and pass its result with --imatrix FILE',
+    remedies: [remedies.original],
   },
   keepsFailing: {
     code: 'QD-5306',

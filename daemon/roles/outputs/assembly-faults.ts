@@ -1,6 +1,7 @@
 /** Faults of outputs that other machines write. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 export const assemblyFaults = {
   noSpace: {
@@ -9,6 +10,7 @@ export const assemblyFaults = {
     exit: exitCodes.environment,
     what: 'no machine has enough space for an output',
     hint: 'free some space, or offer more disk on any machine: quantd limits --disk 200GiB',
+    remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
   },
   declined: {
     code: 'QD-6702',
@@ -16,6 +18,7 @@ export const assemblyFaults = {
     exit: exitCodes.environment,
     what: 'a worker failed while writing an output',
     hint: 'check its disk, then run the same command again to continue',
+    remedies: [step('check the other machines'), remedies.retry],
   },
   away: {
     code: 'QD-6703',
@@ -23,18 +26,21 @@ export const assemblyFaults = {
     exit: exitCodes.network,
     what: 'the machine that writes an output is offline',
     hint: 'restart it (quantd join) and run the same command; otherwise its outputs are rebuilt',
+    remedies: [step('check the other machines'), remedies.retry],
   },
   otherBytes: {
     code: 'QD-6704',
     exit: exitCodes.mismatch,
     what: 'a collected output does not match its checksums',
     hint: 'the disk or memory of that machine is failing; run the same command again to collect it again',
+    remedies: [step('check the other machines'), remedies.retry],
   },
   underWay: {
     code: 'QD-6705',
     exit: exitCodes.usage,
     what: 'another run is writing the same outputs on other machines',
     hint: 'wait for it to finish; quantd status shows what is running',
+    remedies: [step('wait a while'), remedies.retry],
   },
   remoteOutputOffline: {
     code: 'QD-6706',

@@ -62,7 +62,7 @@ export class QuantizeSnapshot implements Snapshot {
 
   #whyIdle(): string {
     if (this.#schedule.waiting > 0)
-      return 'its offered disk has no space for the next task (--disk)';
+      return 'the disk space that it may use is too small for the next task';
     const { limit } = this.#schedule;
     if (limit !== undefined && this.#left.size > 0) return `cannot help: ${limitTexts[limit]}`;
     if (this.#left.size > 0) return 'has finished its share; the others are finishing theirs';

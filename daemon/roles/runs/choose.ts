@@ -5,8 +5,8 @@
  */
 
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import type { ChoiceReport, ChosenType } from '../../../proto/reports/choice.ts';
-import { canImprove } from '../../../proto/reports/choice-options.ts';
+import type { ChoiceReport, ChosenType, CompleteChoice } from '../../../proto/reports/choice.ts';
+import { canImprove, listJobs } from '../../../proto/reports/choice-options.ts';
 import type { ChooseRequest } from '../../../proto/requests/recipe-requests.ts';
 import {
   calibrationRequest,
@@ -20,7 +20,7 @@ import { uncut } from '../../core/models/row-groups.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
-import { withEncoders } from '../inputs/open-encoders.ts';
+import { isTextOnly, withEncoders } from '../inputs/open-encoders.ts';
 import { estimate, planExpected } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
@@ -37,7 +37,7 @@ export async function choose(
   { scoreChunks, skipsTimes, ...asked }: ChooseRequest,
   ports: RunPorts,
   drain: AbortSignal,
-): Promise<ChoiceReport> {
+): Promise<CompleteChoice> {
   const { source, base, workingDirectory, hub, out = source, ...memory } = asked;
   const common = { kind: 'quantize', source, base, workingDirectory, hub, out, dryRun: true };
   const requestWith = (fields: Partial<Record<keyof QuantizeRequest, unknown>>): QuantizeRequest =>
@@ -65,7 +65,12 @@ export async function choose(
       const whole = await withEncoders(described, withMmproj, session.source, drain);
       const report = chooseType({ ...whole, memory, importance, sourceFile });
       const { best, recommended } = report;
-      if (best === undefined) return report;
+      const complete = (timed: ChoiceReport): CompleteChoice => ({
+        ...timed,
+        jobs: listJobs(timed, memory.context),
+        encoders: whole.encoders ? 'kept' : isTextOnly(whole) ? 'dropped' : undefined,
+      });
+      if (best === undefined) return complete(report);
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);
       const readText = once(() => openCalibration(calibration, described.model, ports, drain));
       // Each command would read the headers and the text again, and `plan` counts that too.
@@ -98,13 +103,13 @@ export async function choose(
         return await unlessRefused(time(request, excerptChunks(calibration.ctx)));
       };
       const largest = { best: await timeType(best), mix: await timeMix(best, memory) };
-      if (recommended === undefined) return { ...report, ...largest };
-      return {
+      if (recommended === undefined) return complete({ ...report, ...largest });
+      return complete({
         ...report,
         ...largest,
         recommended: recommended.ftype === best.ftype ? largest.best : await timeType(recommended),
         recommendedMix: await timeMix(recommended, { type: recommended.ftype }),
-      };
+      });
     } finally {
       // Deletes what was downloaded.
       await session.source.remote?.forget(true);

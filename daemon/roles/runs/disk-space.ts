@@ -1,6 +1,7 @@
 /** Finds the disks that a run writes to, and what is still missing on them of its outputs and its source. */
 
-import { FaultError } from '../../../proto/fault.ts';
+import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
@@ -13,18 +14,30 @@ import type { RunPorts } from './run-ports.ts';
 export class DiskTooSmall extends FaultError {
   readonly diskId: string | undefined;
 
-  constructor(diskId: string | undefined, why: string) {
-    super(outputFaults.notEnoughDisk, { why });
+  constructor(diskId: string | undefined, why: string, detail: FaultDetail = {}) {
+    super(outputFaults.notEnoughDisk, { ...detail, why });
     this.diskId = diskId;
   }
 }
 
-/** @throws DiskTooSmall */
-export function requireSpace(parts: readonly WrittenPart[]): void {
+/**
+ * @param outDir is named if its disk is the one that lacks space
+ * @throws DiskTooSmall
+ */
+export function requireSpace(parts: readonly WrittenPart[], outDir?: string): void {
   for (const id of new Set(parts.map(({ disk }) => disk?.id))) {
-    const why = missingSpace(parts.filter(({ disk }) => disk?.id === id));
-    if (why !== undefined) throw new DiskTooSmall(id, why);
+    const here = parts.filter(({ disk }) => disk?.id === id);
+    const why = missingSpace(here);
+    if (why !== undefined) throw new DiskTooSmall(id, why, outDir ? adviseOn(here, outDir) : {});
   }
+}
+
+/** Cleaning frees only the disk of the data directory, and another folder helps only the outputs. */
+function adviseOn(parts: readonly WrittenPart[], outDir: string): FaultDetail {
+  const { freeSpace, folder, clean, retry } = remedies;
+  if (!parts.some(({ name }) => name === 'outputs')) return { remedies: [freeSpace, clean, retry] };
+  const isShared = parts.some(({ name }) => name === 'download' || name === 'sums');
+  return { file: outDir, remedies: [freeSpace, folder, ...(isShared ? [clean] : [])] };
 }
 
 export async function findDisk(

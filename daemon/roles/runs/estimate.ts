@@ -294,7 +294,7 @@ async function describeRequest(
     space: space && {
       ...space,
       hasDataDirectory: conditions.disks.data?.id === space.disk,
-      hasSource: beside.some(({ name, bytes }) => name === 'SOURCE' && bytes > 0),
+      hasSource: beside.some(({ name, bytes }) => name === 'download' && bytes > 0),
       otherBytes: beside.reduce((sum, { bytes }) => sum + bytes, run.head?.bytesOn() ?? 0),
     },
   };

@@ -138,7 +138,7 @@ async function measureAlone(
     const workers = ports.network()?.peers().length ?? 0;
     requireSpace([
       {
-        name: 'SOURCE',
+        name: 'download',
         bytes: isShared ? 0 : await undownloadedBytes(source, described),
         disk: data,
       },

@@ -29,7 +29,7 @@ export async function preflight(run: Run): Promise<void> {
       'a disk of this run does not report its free space, so quantd assumes that there is enough';
     report({ type: 'notice', text });
   }
-  requireSpace(disk.required);
+  requireSpace(disk.required, spec.outDir);
   const { expected } = spec;
   // The calibration checks its own space, but only after such a search.
   if (spec.hasShortPass && (await allocatedBytes(spec.outDir, expected.mixes.flat(), ports)) === 0)

@@ -2,7 +2,11 @@
 
 import type { CheckedScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import { isMemoryLimit, type MixSize } from '../../../proto/requests/requests.ts';
+import {
+  isMemoryLimit,
+  type MixSize,
+  type QuantizeRequest,
+} from '../../../proto/requests/requests.ts';
 import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
 import { quantizeArguments } from '../../core/advice/quantize-arguments.ts';
 import { adviseTuning } from '../../core/advice/tune-advice.ts';
@@ -149,9 +153,10 @@ function chooseFile(
   sizes: readonly MixSize[],
 ): Recommendation | undefined {
   const { request } = run.spec;
-  const gpu = request.kind === 'quantize' ? request.gpu : undefined;
+  const { gpu, context }: Pick<QuantizeRequest, 'gpu' | 'context'> =
+    request.kind === 'quantize' ? request : {};
   const memory = gpu ?? sizes.find(isMemoryLimit);
-  return adviceOn(files, run.described.model, memory, firstMmproj(run, result));
+  return adviceOn(files, run.described.model, memory, firstMmproj(run, result), context);
 }
 
 function describeFiles(run: PassInputs, result: RunResult, scores: Scores) {

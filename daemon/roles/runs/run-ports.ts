@@ -1,6 +1,7 @@
 /** Defines the ports that a run needs. */
 
 import type { EventOf, Report } from '../../../proto/events/events.ts';
+import type { Notify } from '../../../proto/events/notices.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
@@ -51,7 +52,7 @@ export interface SourceOptions {
   /** With `dryRun`: the source may stay open for hours, so it must not block other runs. */
   readonly isLongLived?: boolean;
   /** Given by a run, which waits for a hub that is down and says so. */
-  readonly notify?: (text: string) => void;
+  readonly notify?: Notify;
   /** Ends a request to a hub that does not answer. */
   readonly signal?: AbortSignal;
 }

@@ -3,6 +3,7 @@
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { Fault } from '../../../proto/peer/peer-messages.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 export const numberFaults = {
   notFinite: {
@@ -16,6 +17,7 @@ export const numberFaults = {
     exit: exitCodes.input,
     what: 'a number is too large for the requested type',
     hint: "give the tensor a wider type: --tensor-type 'PATTERN=BF16'",
+    remedies: [step('choose a larger size')],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -26,12 +28,14 @@ export const runFaults = {
     exit: exitCodes.environment,
     what: 'this machine computed different bytes for the same blocks',
     hint: 'its memory is probably faulty: test it (memtest86+), then run the same command again on another machine',
+    remedies: [step('its memory is probably faulty; test it, for example with memtest86+')],
   },
   modelName: {
     code: 'QD-1201',
     exit: exitCodes.usage,
     what: 'the model name cannot be part of a file name',
     hint: 'use letters, digits, dots, dashes and underscores: --name My-Model',
+    remedies: [step('rename its folder, using only letters, digits, dots, dashes and underscores')],
   },
   noFileNamed: {
     code: 'QD-2522',
@@ -48,12 +52,14 @@ export const outputFaults = {
     exit: exitCodes.usage,
     what: 'the output directory contains a file from a different run',
     hint: 'add --overwrite to replace the file, or choose another --out',
+    remedies: [remedies.moveFile, remedies.folder],
   },
   foreignFile: {
     code: 'QD-6002',
     exit: exitCodes.usage,
     what: 'a file that quantd did not create is in the way',
     hint: 'choose another --out, or add --overwrite to replace the file',
+    remedies: [remedies.moveFile, remedies.folder],
   },
   notEnoughDisk: {
     code: 'QD-6003',
@@ -61,18 +67,21 @@ export const outputFaults = {
     exit: exitCodes.environment,
     what: 'not enough disk space',
     hint: 'free some space (quantd clean lists what earlier runs left behind), or choose an --out on another disk',
+    remedies: [remedies.freeSpace, remedies.folder],
   },
   changedSince: {
     code: 'QD-6005',
     exit: exitCodes.mismatch,
     what: 'a finished file was changed',
     hint: 'another program changed it, or the disk is failing; rebuild it with --overwrite',
+    remedies: [step('delete that file'), remedies.retry],
   },
   keepsFailing: {
     code: 'QD-6004',
     exit: exitCodes.mismatch,
     what: 'the disk returned different data than was written',
     hint: 'the disk or memory of this machine is failing; use another --out',
+    remedies: [remedies.folder],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -83,6 +92,7 @@ const poolFaults = {
     exit: exitCodes.network,
     what: 'a worker failed',
     hint: 'check the machines with quantd peers, then run the same command again to continue',
+    remedies: [step('check the other machines'), remedies.retry],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -31,7 +31,8 @@ export function collectFiles(
     const result = reportResult(run, collected, await parts.onCollected(), parts);
     const outputs = new Map(delivery.outputs.map(({ file, score }) => [file, score]));
     const { plainTypes } = delivery;
-    if (request.best || request.gpu) recommend(run, result, { outputs, plainTypes }, request.sizes);
+    if (request.best || request.gpu || request.context)
+      recommend(run, result, { outputs, plainTypes }, request.sizes);
     await finishRun(run, result);
   });
 }

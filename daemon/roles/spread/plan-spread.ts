@@ -221,7 +221,7 @@ async function estimateWork(run: Run, timings: Timings): Promise<SoloWork> {
   const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
   const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
-  const temporary = strategy.disk.temporary.filter(({ name }) => name !== 'SOURCE');
+  const temporary = strategy.disk.temporary.filter(({ name }) => name !== 'download');
   const outputBytes = bytesOf(outputs);
   return {
     stages: inRunOrder(run, estimate.stages).flatMap(({ stage, seconds }) =>

@@ -2,6 +2,7 @@
 
 import { exitCodes, type FaultKind } from '../../../../proto/fault.ts';
 import { handledFaults } from '../../../../proto/handled-faults.ts';
+import { remedies } from '../../../../proto/remedy.ts';
 import { sourceChanged } from '../../../../proto/source-changed.ts';
 
 export const sourceFaults = {
@@ -9,7 +10,7 @@ export const sourceFaults = {
   sourceNotDirectory: {
     code: 'QD-6202',
     exit: exitCodes.input,
-    what: 'SOURCE is not a directory',
+    what: 'the model is not a directory',
     hint: 'specify the directory that contains config.json and the .safetensors files, or a GGUF',
   },
   notRegular: {
@@ -23,6 +24,7 @@ export const sourceFaults = {
     exit: exitCodes.input,
     what: 'the model contains a broken symbolic link',
     hint: 'the download is incomplete: resume it with hf download REPO',
+    remedies: [remedies.download],
   },
   readFailed: {
     code: 'QD-6206',
@@ -33,21 +35,23 @@ export const sourceFaults = {
   fileShorter: {
     code: 'QD-6207',
     exit: exitCodes.input,
-    what: 'a file of SOURCE is shorter than it should be',
+    what: 'a file of the model is shorter than it should be',
     hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   sourceChanged,
   tooManyFiles: {
     code: 'QD-6209',
     exit: exitCodes.input,
-    what: 'SOURCE has too many files to be a checkpoint',
+    what: 'the folder has too many files to be a checkpoint',
     hint: 'specify the directory of one model, not a parent directory',
   },
   fileMissing: {
     code: 'QD-6210',
     exit: exitCodes.input,
-    what: 'SOURCE has no such file',
+    what: 'the model has no such file',
     hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
+    remedies: [remedies.download],
   },
   notFile: {
     code: 'QD-6211',
@@ -66,5 +70,6 @@ export const sourceFaults = {
     exit: exitCodes.input,
     what: 'a file that hf download has stored is damaged',
     hint: 'download it again with hf download --force-download; if you have changed it on purpose, run touch on it',
+    remedies: [remedies.download],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -2,7 +2,8 @@
 
 import type { BigIntStats } from 'node:fs';
 import { type FileHandle, stat } from 'node:fs/promises';
-import { FaultError, type FaultKind } from '../../../../proto/fault.ts';
+import { type FaultDetail, FaultError, type FaultKind } from '../../../../proto/fault.ts';
+import { remedies, step } from '../../../../proto/remedy.ts';
 import { codeOf, systemFault, systemFaults } from '../../../../proto/system-faults.ts';
 import { fill } from '../file-access.ts';
 import { sourceFaults } from './source-faults.ts';
@@ -13,6 +14,11 @@ interface ReadPlace {
   readonly into: Uint8Array;
   readonly signal: AbortSignal | undefined;
 }
+
+const GONE: FaultDetail = {
+  why: 'it was moved or deleted, or its drive was unplugged',
+  remedies: [step('put it back'), remedies.retry],
+};
 
 export async function readFully(
   handle: FileHandle,
@@ -48,7 +54,7 @@ export async function faultsOf<Result>(
     return await action();
   } catch (error) {
     const code = codeOf(error);
-    if (code === 'ENOENT') throw new FaultError(sourceFaults.sourceChanged, { file });
+    if (code === 'ENOENT') throw new FaultError(sourceFaults.sourceChanged, { file, ...GONE });
     if (!/^E[A-Z0-9]+$/.test(code)) throw error;
     const known = systemFault(error, { file });
     // This fault is about the process, not about SOURCE.

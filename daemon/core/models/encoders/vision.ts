@@ -115,7 +115,7 @@ export function epsilonKey(config: ConfigReader, key: string, otherwise: number)
 function colours(processor: ConfigReader, name: string): KeyValue {
   if (!processor.has(name)) {
     throw new FaultError(modelFaults.noEncoders, {
-      why: `SOURCE has no preprocessor_config.json with ${name}`,
+      why: `the model has no preprocessor_config.json with ${name}`,
       hint: 'copy that file from the base model into SOURCE',
     });
   }

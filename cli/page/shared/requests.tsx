@@ -1,19 +1,17 @@
 /** Sends the page's requests to its server (daemon/adapters/api/page-routes.ts), and reads what commands print. */
 
-import { useEffect, useState } from 'preact/hooks';
-import type { RunEvent } from '../../proto/events/events.ts';
-import type { ResolvedFolder, ResolvedModel } from '../../proto/page/answers.ts';
-import type { ChoiceReport } from '../../proto/reports/choice.ts';
-import type { Imported } from '../import/target.ts';
-import type { Failure } from './wording.ts';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import type { RunEvent } from '../../../proto/events/events.ts';
+import type { ResolvedFolder, ResolvedModel } from '../../../proto/page/answers.ts';
+import type { CompleteChoice } from '../../../proto/reports/choice.ts';
+import type { Failure } from './sentences.ts';
 
 /** A line of a command's `--json`. */
 export type Line =
   | RunEvent
   | ResolvedModel
   | ResolvedFolder
-  | ({ readonly type: 'choice' } & ChoiceReport)
-  | ({ readonly type: 'imported' } & Imported);
+  | ({ readonly type: 'choice' } & CompleteChoice);
 
 type Answer<Value> =
   | { readonly value: Value; readonly fault?: undefined }
@@ -25,8 +23,9 @@ export interface Output {
   readonly isOver: boolean;
 }
 
+const POLL_MS = 2000;
 const NO_OUTPUT: Output = { lines: [], isOver: false };
-const NO_ANSWER: Failure = { what: 'the daemon did not answer', hint: 'try again' };
+const NO_ANSWER: Failure = { what: 'quantd did not answer', hint: 'try again' };
 
 export async function post<Value>(path: string, body?: object): Promise<Answer<Value>> {
   try {
@@ -38,17 +37,33 @@ export async function post<Value>(path: string, body?: object): Promise<Answer<V
 }
 
 /** Reads a resource again whenever `version` changes, and keeps the last value meanwhile. */
-export function useResource<Value>(path: string, version: unknown): Value | undefined {
+export function useResource<Value>(
+  path: string,
+  version: unknown,
+  onRead?: () => void,
+): Value | undefined {
   const [value, setValue] = useState<Value>();
   useEffect(() => {
     const outdated = new AbortController();
-    fetch(path, { signal: outdated.signal })
+    void fetch(path, { signal: outdated.signal })
       .then(async (answer) => answer.ok && setValue(await answer.json()))
       // The page says that the daemon is gone, and changes `version` when it is back.
-      .catch(() => undefined);
+      .catch(() => undefined)
+      .then(onRead);
     return () => outdated.abort();
   }, [path, version]);
   return value;
+}
+
+/** As `useResource`, for what may change at any time. It is read again after each pause. */
+export function usePolled<Value>(path: string, version: unknown): Value | undefined {
+  const [round, setRound] = useState(0);
+  const next = (): number => window.setTimeout(() => setRound((last) => last + 1), POLL_MS);
+  const timer = useRef<number>(undefined);
+  return useResource<Value>(path, `${version} ${round}`, () => {
+    window.clearTimeout(timer.current);
+    timer.current = next();
+  });
 }
 
 export function findLine<Type extends Line['type']>({ lines }: Output, type: Type) {
@@ -87,7 +102,6 @@ const RESULTS: Readonly<Record<string, Line['type']>> = {
   choose: 'choice',
   plan: 'estimate',
   start: 'accepted',
-  import: 'imported',
 };
 
 async function* readLines({ body }: Response): AsyncGenerator<Line> {

@@ -2,7 +2,7 @@
 
 import { useId, useState } from 'preact/hooks';
 import { post } from './requests.tsx';
-import type { Failure } from './wording.ts';
+import type { Failure } from './sentences.ts';
 
 export function TokenField({ onSaved }: { onSaved: () => void }) {
   const id = useId();

@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { Fault } from './fault.tsx';
 import { post } from './requests.tsx';
-import type { Failure } from './wording.ts';
+import type { Failure } from './sentences.ts';
 
 interface ActionProps {
   readonly path: string;

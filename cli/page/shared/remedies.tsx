@@ -1,0 +1,148 @@
+/** Shows the remedies of a fault (proto/remedy.ts) as sentences, with their buttons and fields. */
+
+import type { ComponentChildren } from 'preact';
+import { exitCodes } from '../../../proto/fault.ts';
+import { type Remedy, remedies } from '../../../proto/remedy.ts';
+import { Copy } from './copy.tsx';
+import { allowDefect, changeForm, focusField } from './form-address.tsx';
+import { FreeSpace } from './free-space.tsx';
+import { capitalize, type Failure, isForTerminal, toSentence } from './sentences.ts';
+import { TokenField } from './token-field.tsx';
+
+export interface Situation {
+  /** Repeats what has failed; absent if the user can simply press the same button again. */
+  readonly onRetry?: (() => void) | undefined;
+  /** The text of a button for `onRetry`; absent if the caller has its own. */
+  readonly retryText?: string;
+  /** The source of a run that has failed, which a remedy puts into the form. */
+  readonly source?: string | undefined;
+}
+
+const DOCTOR: Remedy = { kind: 'command', purpose: 'to find the cause', line: 'quantd doctor' };
+
+/** A fault without remedies has its hint. If that is for a terminal, the exit code says what may help. */
+export function listRemedies({ remedies: own = [], hint, exit }: Failure): readonly Remedy[] {
+  const usable = own.filter((remedy) => remedy.kind !== 'step' || !isForTerminal(remedy.text));
+  if (usable.length > 0) return usable;
+  if (hint !== '' && !isForTerminal(hint)) return [{ kind: 'step', text: hint }];
+  if (exit === exitCodes.input || exit === exitCodes.usage) return [remedies.model];
+  return exit === exitCodes.network ? [remedies.retry] : [remedies.retry, DOCTOR];
+}
+
+export function hasRemedy(fault: Failure | undefined, kind: Remedy['kind']): boolean {
+  return fault?.remedies?.some((remedy) => remedy.kind === kind) ?? false;
+}
+
+interface RemediesProps extends Situation {
+  readonly fault: Failure;
+  /** What went wrong, which a screen reader announces together with the sentences. */
+  readonly children: ComponentChildren;
+}
+
+export function Remedies({ fault, children, onRetry, retryText, source }: RemediesProps) {
+  const list = listRemedies(fault);
+  const buttons = list.flatMap((remedy) => toButton(remedy, source) ?? []);
+  if (onRetry && retryText) buttons.push({ text: retryText, act: onRetry });
+  return (
+    <>
+      <div role="alert">
+        {children}
+        <p>
+          {list.map((remedy, at) => (
+            <Sentence key={at} remedy={remedy} isFirst={at === 0} />
+          ))}
+        </p>
+      </div>
+      {list.map(
+        (remedy) =>
+          remedy.kind === 'command' && (
+            <Copy key={remedy.line} what={capitalize(remedy.purpose)} line={remedy.line} />
+          ),
+      )}
+      {hasRemedy(fault, 'token') && onRetry && <TokenField onSaved={onRetry} />}
+      {hasRemedy(fault, 'clean') && <FreeSpace />}
+      {buttons.length > 0 && (
+        <div class="buttons">
+          {buttons.map(({ text, act }) => (
+            <button key={text} type="button" onClick={act}>
+              {text}
+            </button>
+          ))}
+        </div>
+      )}
+    </>
+  );
+}
+
+function Sentence({ remedy, isFirst }: { remedy: Remedy; isFirst: boolean }) {
+  if (remedy.kind === 'licence') {
+    return (
+      <>
+        <a href={remedy.url} target="_blank" rel="noreferrer">
+          Accept its licence
+        </a>
+        {'. '}
+      </>
+    );
+  }
+  const text = describeRemedy(remedy, isFirst);
+  return <>{text && `${toSentence(text)} `}</>;
+}
+
+function describeRemedy(remedy: Exclude<Remedy, { kind: 'licence' }>, isFirst: boolean): string {
+  const or = isFirst ? '' : 'or ';
+  switch (remedy.kind) {
+    case 'token':
+      return 'enter an access token below';
+    case 'base':
+      return `${or}name the base model that the adapter was trained on`;
+    case 'model':
+      return `${or}choose another model`;
+    case 'source':
+      return `${or}use ${remedy.label}`;
+    case 'folder':
+      return `${or}choose another folder`;
+    case 'clean':
+      return 'quantd can delete what earlier runs have left';
+    case 'name':
+      return `${or}choose another name`;
+    case 'allow':
+      return `you can ${isFirst ? '' : 'also '}make the file with this defect`;
+    case 'retry':
+      return isFirst ? 'try again' : 'then try again';
+    case 'step':
+      return remedy.text;
+    case 'command':
+      return '';
+  }
+}
+
+interface RemedyButton {
+  readonly text: string;
+  readonly act: () => void;
+}
+
+function toButton(remedy: Remedy, source: string | undefined): RemedyButton | undefined {
+  const inForm = (text: string, change: () => void): RemedyButton => ({
+    text,
+    act: () => {
+      if (source !== undefined) changeForm({ model: source });
+      focusField('source');
+      change();
+    },
+  });
+  switch (remedy.kind) {
+    case 'source':
+      return inForm(`Use ${remedy.source}`, () => changeForm({ model: remedy.source }));
+    case 'allow':
+      return inForm('Accept the defect', () => allowDefect(remedy.code));
+    case 'folder':
+      return inForm('Choose another folder', () => focusField('folder'));
+    case 'base':
+      // The form shows the field by itself.
+      if (source === undefined) return undefined;
+      return inForm('Name the base model', () => changeForm({ base: '' }));
+    default:
+      return undefined;
+  }
+}

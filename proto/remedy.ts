@@ -1,0 +1,93 @@
+/**
+ * What a user can do about a fault, as data. The terminal words it with options, and the dashboard
+ * (cli/page/shared/remedies.tsx) as a sentence with a button or a field.
+ *
+ *   FaultKind.remedies, or those of the place that finds the fault ──▶ FaultMessage.remedies ──▶ toHint, or the page
+ */
+
+import { shellWord } from './encoding/escape.ts';
+
+export type Remedy =
+  /** A hub token, or another one. */
+  | { readonly kind: 'token' }
+  /** The user accepts the model's licence on this page. */
+  | { readonly kind: 'licence'; readonly url: string }
+  /** The base model of an adapter, or another one. */
+  | { readonly kind: 'base' }
+  /** Another model, or another form of it. */
+  | { readonly kind: 'model' }
+  /** This source instead. The label says what it is. */
+  | { readonly kind: 'source'; readonly source: string; readonly label: string }
+  /** Another output folder. */
+  | { readonly kind: 'folder' }
+  /** Deleting what earlier runs have left in the data directory. */
+  | { readonly kind: 'clean' }
+  /** Another name in Ollama. */
+  | { readonly kind: 'name' }
+  /** Accepting the defect with this code. */
+  | { readonly kind: 'allow'; readonly code: string }
+  | { readonly kind: 'retry' }
+  /** Something that the user does outside quantd. Its text names no option and no variable. */
+  | { readonly kind: 'step'; readonly text: string }
+  /** A command for a shell, and what it is for. */
+  | { readonly kind: 'command'; readonly purpose: string; readonly line: string };
+
+export const step = (text: string): Remedy => ({ kind: 'step', text });
+
+/** The remedies that many faults share. */
+export const remedies = {
+  token: { kind: 'token' },
+  base: { kind: 'base' },
+  model: { kind: 'model' },
+  folder: { kind: 'folder' },
+  clean: { kind: 'clean' },
+  name: { kind: 'name' },
+  retry: { kind: 'retry' },
+  download: step('download the model again into an empty folder, or use its name on Hugging Face'),
+  original: step("use the model's checkpoint, or its BF16, F16 or Q8_0 GGUF"),
+  moveFile: step('move that file away'),
+  freeSpace: step('free some space on that disk'),
+  addMachine: step('add a machine with more memory and disk space'),
+  quickFile: step('make the quick file, or choose another size'),
+  connection: step('check the connection to the hub'),
+} as const satisfies Record<string, Remedy>;
+
+/** The hint for a terminal. */
+export function toHint(list: readonly Remedy[]): string {
+  return list.map((remedy, at) => joint(list[at - 1], remedy) + toClause(remedy)).join('');
+}
+
+function joint(before: Remedy | undefined, remedy: Remedy): string {
+  if (before === undefined) return remedy.kind === 'source' ? 'pass ' : '';
+  if (before.kind === 'licence' || remedy.kind === 'retry') return ', then ';
+  return remedy.kind === 'source' && before.kind !== 'source' ? ', or pass ' : ', or ';
+}
+
+function toClause(remedy: Remedy): string {
+  switch (remedy.kind) {
+    case 'token':
+      return 'set HF_TOKEN, or use --hub-token-file FILE';
+    case 'licence':
+      return `accept its licence at ${remedy.url}`;
+    case 'base':
+      return 'name the base model with --base';
+    case 'model':
+      return 'name another model';
+    case 'source':
+      return `${remedy.label}, ${shellWord(remedy.source)}`;
+    case 'folder':
+      return 'choose another --out';
+    case 'clean':
+      return 'free what earlier runs have left with quantd clean';
+    case 'name':
+      return 'choose another name';
+    case 'allow':
+      return `to accept the defect, add --allow ${remedy.code}`;
+    case 'retry':
+      return 'run the same command again';
+    case 'step':
+      return remedy.text;
+    case 'command':
+      return `${remedy.purpose}: ${remedy.line}`;
+  }
+}
