@@ -87,6 +87,7 @@ describe.skipIf(requireOrSkip('starting runs in a browser', whyNoBrowser))('the 
     await mustRunQuantd(['quantize', CHECKPOINT, '--type', 'Q8_0', '--out', q8]);
     await enter(next, 'Model', q8);
     await next.locator('.types label', { hasText: 'Q6_K' }).click();
+    await next.getByRole('radio', { name: 'Quick file' }).check();
     await untilEstimated(next);
     expect(await readLine(next, 'The same in a terminal')).toContain('--allow-requantize');
     expect(await next.getByLabel('Save in').inputValue()).toBe(folder);
