@@ -5,8 +5,6 @@
  *   FaultKind.remedies, or those of the place that finds the fault ──▶ FaultMessage.remedies ──▶ toHint, or the page
  */
 
-import { shellWord } from './encoding/escape.ts';
-
 export type Remedy =
   /** A hub token, or another one. */
   | { readonly kind: 'token' }
@@ -52,9 +50,12 @@ export const remedies = {
   connection: step('check the connection to the hub'),
 } as const satisfies Record<string, Remedy>;
 
-/** The hint for a terminal. */
-export function toHint(list: readonly Remedy[]): string {
-  return list.map((remedy, at) => joint(list[at - 1], remedy) + toClause(remedy)).join('');
+/**
+ * The hint for a terminal.
+ * @param quote makes one shell word of a source
+ */
+export function toHint(list: readonly Remedy[], quote = (source: string) => source): string {
+  return list.map((remedy, at) => joint(list[at - 1], remedy) + toClause(remedy, quote)).join('');
 }
 
 function joint(before: Remedy | undefined, remedy: Remedy): string {
@@ -63,7 +64,7 @@ function joint(before: Remedy | undefined, remedy: Remedy): string {
   return remedy.kind === 'source' && before.kind !== 'source' ? ', or pass ' : ', or ';
 }
 
-function toClause(remedy: Remedy): string {
+function toClause(remedy: Remedy, quote: (source: string) => string): string {
   switch (remedy.kind) {
     case 'token':
       return 'set HF_TOKEN, or use --hub-token-file FILE';
@@ -74,7 +75,7 @@ function toClause(remedy: Remedy): string {
     case 'model':
       return 'name another model';
     case 'source':
-      return `${remedy.label}, ${shellWord(remedy.source)}`;
+      return `${remedy.label}, ${quote(remedy.source)}`;
     case 'folder':
       return 'choose another --out';
     case 'clean':

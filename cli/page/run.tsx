@@ -42,7 +42,8 @@ const RESTING: Partial<Record<ListedRun['state'], string>> = {
 function findMood({ state, limit }: RunView): 'going' | 'done' | 'still' | 'trouble' {
   if (state === 'failed') return 'trouble';
   if (state === 'done') return 'done';
-  return state === 'runs' && limit?.kind !== 'stuck' && limit?.kind !== 'hub' ? 'going' : 'still';
+  const isWaiting = limit !== undefined && ['stuck', 'hub', 'pause'].includes(limit.kind);
+  return state === 'runs' && !isWaiting ? 'going' : 'still';
 }
 
 function reasonText(run: RunView): string | undefined {
@@ -154,7 +155,8 @@ export function RunRow({ line, onDismiss }: Omit<RunActionsProps, 'isMain'>) {
   const { run, state, kind, source, since, seconds, why, fault, machines } = line;
   const took = seconds > 0 ? `, took ${secondsText(seconds)}` : '';
   const failure = onDismiss ? undefined : fault?.what;
-  const reason = state === 'failed' ? failure : (RESTING[state] ?? why);
+  const place = why !== null && isForTerminal(why) ? 'a machine is paused' : why;
+  const reason = state === 'failed' ? failure : (RESTING[state] ?? place);
   const outputs = outputsText({ types: line.types }) + (line.best ? ', best file' : '');
   return (
     <li id={`run-${run}`} tabIndex={-1}>

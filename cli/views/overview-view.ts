@@ -55,6 +55,7 @@ export function headline({ state, stage, seconds, secondsLeft, limit }: RunView)
   if (state !== 'runs') return standings[state];
   if (limit?.kind === 'stuck') return 'waiting for a worker';
   if (limit?.kind === 'hub') return 'waiting for the hub';
+  if (limit?.kind === 'pause') return 'waiting for a paused machine';
   return secondsLeft === null ? stageLabels(stage) : `${secondsText(secondsLeft)} left`;
 }
 
@@ -71,7 +72,7 @@ export function leftText({ stage, left, total }: RunView): string | undefined {
 
 export function limitText({ limit, why }: RunView): string | undefined {
   if (limit?.kind === 'stuck') return `${limit.why}: quantd invite adds one`;
-  if (limit?.kind === 'hub') return limit.why;
+  if (limit?.kind === 'hub' || limit?.kind === 'pause') return limit.why;
   return limit ? `limited by ${limit.why}` : (why ?? undefined);
 }
 

@@ -100,7 +100,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     await expect
       .poll(async () => (await readUsed()).reduce((sum, bytes) => sum + bytes, 0), PATIENT)
       .toBeGreaterThanOrEqual(total - left);
-    expect(Math.max(...(await readUsed()))).toBeLessThanOrEqual(3 * 2 ** 20);
+    // The offer counts bytes, and the use counts the whole blocks of some dozen files and folders.
+    expect(Math.max(...(await readUsed()))).toBeLessThanOrEqual(3 * 2 ** 20 + 64 * 4096);
     expect(tensors.map(({ cells }) => cells).join('')).toMatch(/#.*o|o.*#/);
     const reported = (): unknown => run.events.findLast(({ type }) => type === 'progress');
     await expect

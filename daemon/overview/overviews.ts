@@ -213,8 +213,12 @@ export class Overviews implements LocalOverviews {
     const run = { ...viewRun(record, line, history), speeds: [] };
     if (watched === undefined) return { machines, run };
     const { outage } = watched.watch;
-    if (outage !== undefined)
-      return { machines, run: { ...run, limit: { kind: 'hub', why: outage }, secondsLeft: null } };
+    const waitFor = (kind: 'pause' | 'hub', why: string): SharedOverview => ({
+      machines,
+      run: { ...run, limit: { kind, why }, secondsLeft: null },
+    });
+    if (record.waitsFor !== undefined) return waitFor('pause', record.waitsFor);
+    if (outage !== undefined) return waitFor('hub', outage);
     const stage = stageOf(record, watched);
     if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };
     const { speeds } = watched.watch;

@@ -5,6 +5,7 @@
  */
 
 import * as z from 'zod';
+import { findDefect } from '../defects.ts';
 
 // Longer than any path or address. No argument of a process can contain NUL.
 const text = z
@@ -41,7 +42,7 @@ export const pageJob = model.extend({
   }),
   /** The codes of the defects that the user has accepted. */
   allow: z
-    .array(z.string().regex(/^QD-\d{4}$/))
+    .array(z.string().refine(findDefect, 'it is not the code of a defect'))
     .max(32)
     .optional(),
   folder: text,

@@ -90,10 +90,10 @@ const runView = z.object({
   total: amount,
   /** For the whole run; null if it is unknown. */
   secondsLeft: amount.nullable(),
-  /** The bottleneck. With `stuck` the run waits for a worker, and with `hub` for the hub. */
+  /** The bottleneck. With `stuck` the run waits for a worker, with `hub` for the hub, and with `pause` for a paused machine. */
   limit: z
     .object({
-      kind: z.enum(['processor', 'disk', 'network', 'machine', 'stuck', 'hub']),
+      kind: z.enum(['processor', 'disk', 'network', 'machine', 'stuck', 'hub', 'pause']),
       why: text,
     })
     .optional(),

@@ -5,6 +5,7 @@
  */
 
 import { useEffect, useState } from 'preact/hooks';
+import { findDefect } from '../../../proto/defects.ts';
 
 const FIELDS = [
   'model',
@@ -58,7 +59,7 @@ export function allowDefect(code: string): void {
 }
 
 export function listAllowed({ allow = '' }: Form): string[] {
-  return allow.match(/QD-\d{4}/g) ?? [];
+  return allow.split(',').filter(findDefect);
 }
 
 export function useForm(): Form {

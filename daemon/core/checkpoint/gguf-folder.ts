@@ -10,7 +10,7 @@ import {
   listModelFiles,
   nameInRepository,
 } from '../../../proto/published-names.ts';
-import type { Remedy } from '../../../proto/remedy.ts';
+import { type Remedy, toHint } from '../../../proto/remedy.ts';
 import { checkpointFaults } from './faults.ts';
 
 export interface GgufFolder {
@@ -47,7 +47,7 @@ export function offerSources(folder: GgufFolder, card: unknown): FaultError {
     });
   return new FaultError(checkpointFaults.alreadyGguf, {
     why: describeFiles(folder),
-    ...(offers.length > 0 && { remedies: offers }),
+    ...(offers.length > 0 && { hint: toHint(offers, shellWord), remedies: offers }),
   });
 }
 
