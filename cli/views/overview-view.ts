@@ -52,10 +52,10 @@ export function outputsText({ types, best }: Pick<RunLine, 'types' | 'best'>): s
 /** A short summary of a run's state. */
 export function headline({ state, stage, seconds, secondsLeft, limit }: RunView): string {
   if (state === 'done') return `done in ${secondsText(seconds)}`;
+  if (limit?.kind === 'pause') return 'waiting for a paused machine';
   if (state !== 'runs') return standings[state];
   if (limit?.kind === 'stuck') return 'waiting for a worker';
   if (limit?.kind === 'hub') return 'waiting for the hub';
-  if (limit?.kind === 'pause') return 'waiting for a paused machine';
   return secondsLeft === null ? stageLabels(stage) : `${secondsText(secondsLeft)} left`;
 }
 

@@ -133,6 +133,9 @@ describe.skipIf(requireOrSkip('outcomes in a browser', whyNoBrowser))('the page'
         await press(page, /^Pause /);
         await press(page, 'Start');
         await page.getByRole('button', { name: 'Cancel run 1' }).waitFor();
+        await page
+          .locator('.headline', { hasText: /Waiting for a paused machine|Queued/ })
+          .waitFor();
         const filler = join(desk.outputs, 'filler');
         expect(() => writeFileSync(filler, Buffer.alloc(81 * 2 ** 20))).toThrow('ENOSPC');
         await press(page, /^Resume (?!run)/);

@@ -151,6 +151,7 @@ export function requestedOptionsOf(
     isStrict,
     isForecast,
     keepExisting,
+    context,
     assembly,
     sizes,
     best,
