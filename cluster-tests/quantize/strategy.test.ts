@@ -10,6 +10,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { totalBytes } from '../../daemon/core/run/byte-ranges.ts';
 import type { BegunWindows, RunConditions } from '../../daemon/core/run/conditions.ts';
+import { describeExtraReads } from '../../daemon/core/run/describe-strategy.ts';
 import { longestPass, resolveRun } from '../../daemon/core/run/run-spec.ts';
 import {
   chooseStrategy,
@@ -189,6 +190,8 @@ test.each<[string, Home, string]>([
   ],
   ['--best with ample memory', { ...best, from: 'disk', memory: 128 }, 'windows'],
   ['--best with little memory', { ...best, from: 'disk' }, 'shared sweeps'],
+  ['--best whose outputs do not fit', { ...best, from: 'disk', disk: 15 }, 'shared sweeps'],
+  ['--best that only just fits', { ...best, from: 'disk', disk: 19.7 }, 'windows'],
   ['--best from a hub', best, 'shared sweeps, during the download'],
   [
     '--best that has begun with separate passes',
@@ -210,6 +213,18 @@ test.each<[string, Home, string]>([
   ],
 ])('%s', (_, home, expected) => {
   expect(summarize(chooseStrategy(describeHome(home)))).toBe(expected);
+});
+
+test('a run that only just fits says how much space would save its extra reads', () => {
+  const describe = (disk: number): string | undefined => {
+    const run = describeHome({ ...best, from: 'disk', disk });
+    return describeExtraReads(run.spec, chooseStrategy(run));
+  };
+  const text = describe(19.7) ?? '';
+  expect(text).toMatch(/reads the source \d\d times; .* needs only 3$/);
+  const [, size, unit] = /free ([\d.]+) ([MG])iB/.exec(text) ?? [];
+  const missingGib = Number(size) / (unit === 'M' ? 1024 : 1);
+  expect(describe(19.7 + 1.01 * missingGib)).toBeUndefined();
 });
 
 test.each<[string, Home, WindowOverlap]>([

@@ -24,15 +24,29 @@ export interface WrittenPart {
 }
 
 export function missingSpace(parts: readonly WrittenPart[]): string | undefined {
+  const [full] = listFullDisks(parts);
+  if (full === undefined) return undefined;
+  const { here, neededBytes, freeBytes } = full;
+  const each = here.map(({ name, bytes }) => `${sizeText(bytes)} of ${name}`).join(' and ');
+  return `${each} must be written to one disk, which has ${sizeText(freeBytes)} free; ${shortfallText(neededBytes, freeBytes)}`;
+}
+
+/** The space to free on all disks together. */
+export function countMissingBytes(parts: readonly WrittenPart[]): number {
+  return listFullDisks(parts).reduce(
+    (sum, { neededBytes, freeBytes }) => sum + neededBytes + RESERVE_BYTES - freeBytes,
+    0,
+  );
+}
+
+function listFullDisks(parts: readonly WrittenPart[]) {
   const disks = new Map(parts.flatMap(({ disk }) => (disk === undefined ? [] : [[disk.id, disk]])));
-  for (const [id, { freeBytes }] of disks) {
+  return [...disks.values()].flatMap(({ id, freeBytes }) => {
     const here = parts.filter(({ disk, bytes }) => disk?.id === id && bytes > 0);
-    const needed = here.reduce((sum, { bytes }) => sum + bytes, 0);
-    if (needed === 0 || needed + RESERVE_BYTES <= freeBytes) continue;
-    const each = here.map(({ name, bytes }) => `${sizeText(bytes)} of ${name}`).join(' and ');
-    return `${each} must be written to one disk, which has ${sizeText(freeBytes)} free; ${shortfallText(needed, freeBytes)}`;
-  }
-  return undefined;
+    const neededBytes = here.reduce((sum, { bytes }) => sum + bytes, 0);
+    const fits = neededBytes === 0 || neededBytes + RESERVE_BYTES <= freeBytes;
+    return fits ? [] : [{ here, neededBytes, freeBytes }];
+  });
 }
 
 export function shortfallText(neededBytes: number, freeBytes: number): string {

@@ -5,6 +5,7 @@ import type {
   EstimatedStrategy,
   EstimatedStream,
 } from '../../../proto/events/estimate.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { PROBE_TOKENS } from '../mix/probes.ts';
 import { totalBytes } from './byte-ranges.ts';
@@ -74,10 +75,20 @@ function sumBytes(spec: RunSpec, homes: readonly LayerHome[]): number {
   return homes.reduce((sum, home) => sum + layerBytes(spec, home), 0);
 }
 
+/** Tells the user how much space would save reads of the source. Undefined if none would. */
+export function describeExtraReads(spec: RunSpec, strategy: Strategy): string | undefined {
+  const count = (sharesSweeps: boolean): number =>
+    Object.values(countReads(spec, { sharesSweeps })).reduce((sum, reads) => sum + reads, 0);
+  const [reads, least] = [count(false), count(true)];
+  const { sharingShortfallBytes: missing } = strategy;
+  if (missing === undefined || reads <= least) return undefined;
+  return `the disk is nearly full, so this run reads the source ${reads} times; free ${sizeText(missing)} before you start it, and it needs only ${least}`;
+}
+
 /** How often each stage of a single machine reads a source that the page cache cannot hold. Hashing is not counted. */
 export function countReads(
   { passes, scoreChunks, plainTypes }: RunSpec,
-  { sharesSweeps }: Strategy,
+  { sharesSweeps }: Pick<Strategy, 'sharesSweeps'>,
 ): Record<'search' | 'measure' | 'quantize' | 'score', number> {
   const { calibration, search, score } = passes;
   const [isScored, plain] = [scoreChunks !== undefined, Number(plainTypes.size > 0)];

@@ -6,7 +6,7 @@
  *               └─yes─▶ one window
  */
 
-import { missingSpace, type WrittenPart } from '../estimate/disk-space.ts';
+import { countMissingBytes, missingSpace, type WrittenPart } from '../estimate/disk-space.ts';
 import { totalBytes } from './byte-ranges.ts';
 import type { Disks, HomePlan, RunConditions, WeightFiles } from './conditions.ts';
 import {
@@ -54,6 +54,8 @@ export interface Strategy {
   readonly countsOnWorkers?: true;
   /** Whether passes share their sweeps, because each sweep downloads the source or reads it from the disk again. */
   readonly sharesSweeps: boolean;
+  /** The space that is missing for shared sweeps, if they would save reads from the disk. */
+  readonly sharingShortfallBytes?: number;
   readonly loading: Loading;
   /** Set if the source does not stay on the disk. */
   readonly stream?: StreamPlan;
@@ -195,13 +197,23 @@ function planStored(run: RunConditions): Strategy {
   // Passes in one window would give the layers other homes than they have in several.
   const mayShare = (isLarge || canPlanHomes(run) || !!begun.homes) && !begun.hasSeparatePasses;
   const shared = mayShare ? planWindows(run, true) : undefined;
-  // Shared sweeps store more activations. Without space for those, a slow run is better than none.
   if (shared !== undefined && hasSpace(shared)) return shared;
-  return deletesGram ? planWindows(run, false) : single;
+  const separate = deletesGram ? planWindows(run, false) : single;
+  if (shared === undefined) return separate;
+  // Shared sweeps store more activations. Without space for those, a slow run is better than none.
+  // An imatrix may be cached, so that only Gram matrices are sure to need their space.
+  const mayFit = deletesGram ? hasSpace(separate) : !missingSpace(separate.disk.required);
+  // A run that is refused either way asks for the space of the faster one.
+  if (!mayFit) return shared;
+  return isLarge ? { ...separate, sharingShortfallBytes: countShortfall(shared) } : separate;
 }
 
-function hasSpace({ disk }: Strategy): boolean {
-  return missingSpace([...disk.required, ...disk.calibration]) === undefined;
+function hasSpace(strategy: Strategy): boolean {
+  return countShortfall(strategy) === 0;
+}
+
+function countShortfall({ disk }: Strategy): number {
+  return countMissingBytes([...disk.required, ...disk.calibration]);
 }
 
 function planSingle(run: RunConditions): Strategy {

@@ -8,7 +8,7 @@ import { streamText } from '../../../../proto/events/estimate.ts';
 import { sizeText } from '../../../../proto/sizes.ts';
 import { runId } from '../../../core/ids/unit-id.ts';
 import type { RunConditions } from '../../../core/run/conditions.ts';
-import { describeStream } from '../../../core/run/describe-strategy.ts';
+import { describeExtraReads, describeStream } from '../../../core/run/describe-strategy.ts';
 import { isStreamAsked, longestPass } from '../../../core/run/run-spec.ts';
 import { chooseStrategy, type Strategy, whyNotStreamed } from '../../../core/run/strategy.ts';
 import { findSweepSpace, type StreamPlan } from '../../../core/run/stream-plan.ts';
@@ -60,6 +60,8 @@ export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
   const why = isStreamAsked(spec) && execution === 'local' && whyNotStreamed(conditions);
   if (why) report({ type: 'notice', text: `the source is not streamed: ${why}` });
   const strategy = chooseStrategy(conditions);
+  const extraReads = describeExtraReads(spec, strategy);
+  if (extraReads) report({ type: 'notice', text: extraReads });
   const chosen = { ...run, conditions, strategy, strategyRecord };
   const opened = strategy.stream ? openStream(chosen, strategy.stream) : openStored(chosen);
   if (strategy.windowLayers === undefined)
