@@ -5,6 +5,7 @@ import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { secondsText } from '../format.ts';
+import { modelFiles } from '../gguf-names.ts';
 import { pathText } from '../path-text.ts';
 import { programName } from '../program-name.ts';
 import { gainText, renderPlainCommand, renderTextOnly, renderTwins } from './choice-view.ts';
@@ -57,12 +58,13 @@ export function renderSummary(
   ];
   const files =
     outputs.length === 0 && matrix ? [{ ...matrix, path: pathText(matrix.path) }] : outputs;
+  const models = modelFiles(outputs.map(({ path }) => path));
   return [
     ...renderRareExperts(findLast('coverage')),
     ...(plan ? renderLarger(plan) : []),
     ...files.map(renderFile),
     ...renderTextOnly(plan),
-    ...(best ? renderQuality(best, outputs.length) : renderTwins(planned).slice(1)),
+    ...(best ? renderQuality(best, models.length) : renderTwins(planned).slice(1)),
     ...(best ? [renderMemory(best)] : []),
     ...renderContribution(findLast('done')?.contribution),
     ...renderMatrixAdvice(findLast('matrix-advice')),

@@ -39,12 +39,13 @@ test("quantize writes the planned files, identical to the CLI's", async () => {
   const { files } = await quantize(SOURCE, { ...options, onEvent: (event) => events.push(event) });
   await mustRunQuantd(['quantize', SOURCE, '--type', 'Q8_0,Q4_0', '--out', at('command')]);
   expect(digestsOf(at('plain'))).toEqual(digestsOf(at('command')));
-  expect(files.map(({ type }) => type)).toEqual(['Q8_0', 'Q4_0']);
+  expect(files.map(({ type }) => type)).toEqual(['Q8_0', 'Q4_0', 'F16']);
+  expect(files[2]?.path).toMatch(/mmproj-[^/]+$/);
   for (const { path, sha256 } of files) expect(sha256Hex(readFileSync(path))).toBe(sha256);
   expect(events).toContainEqual(expect.objectContaining({ stage: 'quantize', fraction: 1 }));
 
   const planned = await plan(SOURCE, { ...options, out: at('planned') });
-  expect(files).toMatchObject(planned.files.slice(0, 2));
+  expect(files).toMatchObject(planned.files);
   expect(planned.problems).toEqual([]);
   expect(planned.machines[0]?.diskBytes).toBeGreaterThan(0);
   expect(planned.machines[0]?.ramBytesMin).toBeLessThan(planned.machines[0]?.ramBytes ?? 0);
@@ -101,7 +102,10 @@ test('an abort stops the run, and the same call finishes it', async () => {
   const call = quantize(SOURCE, { ...options, signal: cancel.signal, onEvent });
   await expect(call).rejects.toMatchObject({ code: 'QD-1301', cause: 'enough' });
   expect(await activeRuns()).toEqual([]);
-  expect((await quantize(SOURCE, options)).files).toHaveLength(1);
+  expect((await quantize(SOURCE, options)).files).toMatchObject([
+    { type: 'Q4_0' },
+    { type: 'F16' },
+  ]);
 });
 
 test('a call with an aborted signal starts nothing', async () => {

@@ -69,7 +69,7 @@ test.skipIf(why !== undefined)(
     expect(lines.length, lines.join('\n')).toBeLessThanOrEqual(10);
     expect(lines.filter((line) => line.length > 80)).toEqual([]);
     expect(lines.join('\n')).toMatch(
-      /^file +models\/\S+_MIXR\.gguf · [\d.]+ .iB\ngain +\d+ % \w+ error than plain Q4_K_M/m,
+      /^file +models\/\S+_MIXR\.gguf · [\d.]+ .iB\nfile +models\/mmproj-.*\ngain +\d+ % \w+ error than plain Q4_K_M/m,
     );
     expect(lines.at(-1)).toBe('run      ollama run mine');
   },

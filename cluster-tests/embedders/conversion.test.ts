@@ -38,9 +38,10 @@ afterAll(async () => {
 
 describe.each(TINY)('%s', (name) => {
   const source = join(published, name);
+  const allow = name === 'bert-reranker' ? ['--allow', 'QD-2903'] : [];
   const pathOf = (type: string): string => join(scratch.path, `${name}-${type}.gguf`);
   beforeAll(async () => {
-    await mustRunQuantd(['convert', source, '--type', 'F16', '--out', pathOf('F16')]);
+    await mustRunQuantd(['convert', source, ...allow, '--type', 'F16', '--out', pathOf('F16')]);
   });
 
   test('has the keys and tensors of its listing', async () => {
@@ -56,8 +57,16 @@ describe.each(TINY)('%s', (name) => {
 
   test.skipIf(isWithoutOracle)('matches llama-quantize byte for byte', async () => {
     const stored = name.startsWith('modernbert') ? 'F16' : 'F32';
-    await mustRunQuantd(['convert', source, '--type', stored, '--out', pathOf('exact')]);
-    await mustRunQuantd(['quantize', source, '--type', 'Q8_0,Q4_K_M', '--out', scratch.path]);
+    await mustRunQuantd(['convert', source, ...allow, '--type', stored, '--out', pathOf('exact')]);
+    await mustRunQuantd([
+      'quantize',
+      source,
+      ...allow,
+      '--type',
+      'Q8_0,Q4_K_M',
+      '--out',
+      scratch.path,
+    ]);
     for (const ftype of ['Q8_0', 'Q4_K_M'] as const) {
       await oracle.quantize({ input: pathOf('exact'), output: pathOf('theirs'), ftype });
       expect(differences(await listGguf(pathOf(ftype)), await listGguf(pathOf('theirs')))).toEqual(

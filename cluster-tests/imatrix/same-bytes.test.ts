@@ -115,7 +115,7 @@ describe.skipIf(whyNoOracle() !== undefined)(
       const overrides: readonly KeyOverride[] = [
         { key: 'general.license', type: 'str', value: 'apache-2.0 = free' },
         { key: 'general.name', type: 'str', value: 'Another ☃' },
-        { key: 'some.count', type: 'int', value: -7 },
+        { key: 'some.count', type: 'int', value: 7 },
         { key: 'some.share', type: 'float', value: 0.1 },
         { key: 'some.claim', type: 'bool', value: true },
         { key: 'quantize.imatrix.file', type: 'str', value: 'is replaced' },

@@ -100,7 +100,7 @@ describe('LM Studio', () => {
       JSON.stringify({ downloadsFolder: at('library') }),
     );
     expect((await quantize(['--out', 'one', '--lm-studio'], 'moved')).code).toBe(0);
-    expect(readdirSync(at('library/quantd/m'))).toEqual(['m-Q8_0.gguf']);
+    expect(readdirSync(at('library/quantd/m'))).toEqual(['m-Q8_0.gguf', 'mmproj-m-F16.gguf']);
     expect((await quantize(['--out', 'two', '--lm-studio'], 'moved')).stderr).toContain('QD-1403');
     expect(existsSync(at('two'))).toBe(false);
   });

@@ -82,7 +82,7 @@ test.each(['qwen3-vl', 'qwen35', 'qwen35-moe', 'qwen4-exp'])(
 
 const QWEN = join(published, 'qwen3-vl');
 
-test('a Qwen release has an mmproj file only with --mmproj, and otherwise suggests the option', async () => {
+test('a Qwen release that was made with --mmproj none gets the file on request', async () => {
   const out = at('qwen', 'x-GGUF');
   const args = [
     'release',
@@ -95,8 +95,7 @@ test('a Qwen release has an mmproj file only with --mmproj, and otherwise sugges
     '--out',
     at('qwen'),
   ];
-  const { stdout, stderr } = await mustRunQuantd(args, shared());
-  expect(stdout + stderr).toContain('add --mmproj F16');
+  await mustRunQuantd([...args, '--mmproj', 'none'], shared());
   expect((await readdir(out)).join()).not.toContain('mmproj');
   await mustRunQuantd([...args, '--mmproj', 'F16'], shared());
   expect(await readFile(join(out, 'README.md'), 'utf8')).toContain(

@@ -35,10 +35,10 @@ test("the text part of LFM2-VL is what llama.cpp's converter writes", async () =
   expect(differences(ours, official)).toEqual([]);
 });
 
-test('a dense Nemotron is converted as nemotron_h, and adds BOS', async () => {
+test('a dense Nemotron is converted as nemotron_h, and follows its tokenizer in adding no BOS', async () => {
   const { keys } = await (await openListedModel('nemotron-dense')).describe();
   expect(keys.get('nemotron_h.feed_forward_length')).toEqual([0, 256, 0, 0, 256]);
-  expect(keys.get('tokenizer.ggml.add_bos_token')).toBe(true);
+  expect(keys.get('tokenizer.ggml.add_bos_token')).toBe(false);
 });
 
 test("accepts a backbone class in place of the full model's, unless the head is missing", async () => {

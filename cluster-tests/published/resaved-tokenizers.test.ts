@@ -76,7 +76,7 @@ test("a byte-level vocabulary of an unknown family needs the base model's tokeni
   });
   const { keys, notices } = await (await ofUnknownFamily('GPT2Tokenizer')).describe();
   expect(keys.get('tokenizer.ggml.pre')).toBe('gpt-2');
-  expect(notices).toContainEqual(expect.stringContaining("base model's tokenizer.json"));
+  expect(notices).toContainEqual(expect.stringContaining('QD-2908'));
 });
 
 test("a vocabulary that only borrows Qwen's chat tokens keeps GPT-2's pre-tokenizer", async () => {

@@ -95,14 +95,11 @@ describe.each([GEMMA, MISTRAL, QWEN, LFM])('%s', (name) => {
   });
 });
 
-test('a release gets an mmproj file only on request', async () => {
+test('a release gets an mmproj file by default', async () => {
   const [source, out] = [join(published, MISTRAL), newPath('out')];
   const release = join(out, 'x-GGUF');
   const args = ['release', source, '--type', 'Q8_0', '--no-score', '--name', 'x', '--out', out];
-  const { stdout, stderr } = await mustRunQuantd(args);
-  expect(stdout + stderr).toContain('add --mmproj F16');
-  expect(readdirSync(release).join()).not.toContain('mmproj');
-  await mustRunQuantd([...args, '--mmproj', 'F16']);
+  await mustRunQuantd(args);
   expect(readdirSync(release)).toContain('mmproj-x-F16.gguf');
   await mustRunQuantd(['verify', release, '--source', source]);
 });

@@ -123,7 +123,8 @@ test('--overwrite still applies to the MTP head when the run resumes', async () 
   const options = { source: at('licensed'), mtp: at('other-head') };
   // Neither a dry run nor a refused one takes the old head.
   await release('resumed', { ...options, overwrite: true, dryRun: true });
-  await release('resumed', { ...options, overwrite: true, types: ['IQ1_S'] }, 'QD-4107');
+  const refused = { ...options, overwrite: true, tensorTypes: ['ffn_dwon=Q8_0'] };
+  await release('resumed', refused, 'QD-4113');
   expect(existsSync(within('resumed', HEAD_FILE))).toBe(true);
   // Ends the run between the model and the head.
   mkdirSync(within('resumed', 'LICENSE'));

@@ -65,6 +65,8 @@ const cases = [
       'llama-quantize',
       '--prune-layers',
       '1',
+      '--allow',
+      'QD-2910',
     ],
   },
   {

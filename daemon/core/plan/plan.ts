@@ -192,7 +192,7 @@ function byImportance({ name }: ModelTensor, request: PlanRequest): PlanRequest[
   const tied = weighing[0]?.tied;
   if (name !== tokenEmbedding || tied === undefined) return [request];
   const own = { ...request, outputs: weighing, importance: new Map([[name, tied]]) };
-  const outputs = request.outputs.filter((output) => !weighing.includes(output));
+  const outputs = request.outputs.filter((output) => !output.tied && output.types.has(name));
   return outputs.length === 0 ? [own] : [own, { ...request, outputs }];
 }
 

@@ -208,7 +208,8 @@ async function describeDirectory(
   });
   // The end tokens follow from the template.
   const templated = withChatTemplate(described, givenTemplate(request));
-  const corrected = correctModel(templated, checkpoint, { name: id, card: card.head }, ports);
+  const known = { name: id, card: card.head, isAdapter: source.merged !== undefined };
+  const corrected = correctModel(templated, checkpoint, known, ports);
   const { model } = corrected;
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];

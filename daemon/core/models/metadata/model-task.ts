@@ -35,6 +35,8 @@ export interface Known {
   readonly name: string;
   /** The front matter of the model card, as parsed YAML. */
   readonly card: unknown;
+  /** An adapter is often named after what it trains, such as the token embeddings. */
+  readonly isAdapter?: boolean;
 }
 
 const QWEN3_VL = 'Qwen3VLForConditionalGeneration';
@@ -80,12 +82,12 @@ export function generatesText(checkpoint: Checkpoint, known: Known): boolean {
 /** What reveals an embedding model that has no modules.json. */
 export function whyEmbedder(
   { config }: Checkpoint,
-  { name, card }: Known,
+  { name, card, isAdapter }: Known,
 ): 'class' | 'card' | 'name' | undefined {
   const { pipeline_tag: task }: Record<string, unknown> = Object(card);
   if (classOf(config).endsWith('Model')) return 'class';
   if (task === 'feature-extraction' || task === 'sentence-similarity') return 'card';
-  return task === undefined && /embed(?!ded)/i.test(name) ? 'name' : undefined;
+  return task === undefined && !isAdapter && /embed(?!ded)/i.test(name) ? 'name' : undefined;
 }
 
 function refuseModule({ type }: SentenceModule): never {

@@ -1,6 +1,5 @@
 /** Decides whether llama.cpp puts a space before the texts of a SentencePiece model that chats. */
 
-import { setKey } from '../../gguf/layout.ts';
 import { byKey } from '../../gguf/split.ts';
 import type { Model } from '../family.ts';
 import { bool } from '../key-values.ts';
@@ -15,5 +14,10 @@ export function correctSpacePrefix(model: Model): Model {
   const values = byKey(model.vocabulary);
   const scheme = values.get('tokenizer.ggml.metaspace.prepend_scheme')?.value;
   if (scheme !== 'first' || values.get(PREFIX)?.value === false) return model;
-  return { ...model, vocabulary: setKey(model.vocabulary, bool(PREFIX, false)) };
+  // A key that the converter writes keeps its position.
+  const corrected = bool(PREFIX, false);
+  const vocabulary = values.has(PREFIX)
+    ? model.vocabulary.map((entry) => (entry.key === PREFIX ? corrected : entry))
+    : [...model.vocabulary, corrected];
+  return { ...model, vocabulary };
 }
