@@ -12,7 +12,11 @@ import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import type { QuantizeRequest } from '../../proto/requests/requests.ts';
 import { runAndImport } from '../import/import-outputs.ts';
 import { allowOption } from '../options/allow-option.ts';
-import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
+import {
+  calibrationOf,
+  declinesCalibration,
+  withCalibrationOptions,
+} from '../options/calibration-options.ts';
 import { withHeaderOptions } from '../options/header-options.ts';
 import { noMtpOption } from '../options/mtp-option.ts';
 import {
@@ -337,10 +341,12 @@ function calibrationFields(
   options: QuantizeOptions,
   needsText: boolean,
   command: Usage,
-): Pick<QuantizeRequest, 'calibration' | 'recipeChunks'> {
+): Pick<QuantizeRequest, 'calibration' | 'noCalibration' | 'recipeChunks'> {
   const { chunks, ...others } = options;
   const usesRecipe = options.recipe !== undefined && options.calibration.length === 0;
-  if (!usesRecipe) return { calibration: calibrationOf(options, needsText, command) };
+  const noCalibration = declinesCalibration(options) || undefined;
+  if (!usesRecipe)
+    return { calibration: calibrationOf(options, needsText, command), noCalibration };
   return { calibration: calibrationOf(others, needsText, command), recipeChunks: chunks };
 }
 

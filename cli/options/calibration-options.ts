@@ -18,6 +18,10 @@ const REPLICAS_MAX = 256;
 export const DEFAULT_TEXT = 'default';
 const NO_TEXT = 'none';
 
+export function declinesCalibration({ calibration }: CalibrationOptions): boolean {
+  return calibration.join() === NO_TEXT;
+}
+
 export function withCalibrationOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
@@ -71,7 +75,7 @@ export function calibrationOf(
   fallsBack: boolean,
   command: Pick<Command, 'error'>,
 ): CalibrationRequest | undefined {
-  const isDeclined = options.calibration.join() === NO_TEXT;
+  const isDeclined = declinesCalibration(options);
   if (isDeclined && fallsBack)
     command.error('error: --calibration none needs plain types, such as --type Q4_K_M');
   if (isDeclined || (options.calibration.length === 0 && !fallsBack)) {

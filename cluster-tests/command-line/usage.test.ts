@@ -53,6 +53,11 @@ const refusals: Record<string, Refusal> = {
     exit: 2,
     said: /\ntry: quantd quantize in\.gguf --type Q4_K_M --out out\.gguf\n/,
   },
+  'a type that needs a matrix': {
+    words: () => ['quantize', SOURCE, '--type', 'IQ2_XXS', '--calibration', 'none', '-o', at('a')],
+    exit: 2,
+    said: /QD-4107[\s\S]*--calibration default/,
+  },
   'an unknown option': {
     words: () => ['quantize', SOURCE, '--type', 'Q8_0', '--out', 'x', '--tipe', 'F16'],
     exit: 2,

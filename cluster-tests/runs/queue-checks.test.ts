@@ -51,9 +51,11 @@ test("a trainer's checkpoints are named after base and step, and a retrained one
   const base = join(root, 'fixtures/published/gemma4-moe-vision');
   const args = ['quantize', first, last, '--base', base, '--type', 'Q8_0', '--out', at('steps')];
   await mustRunQuantd(args, { data: at('data') });
-  expect(readdirSync(at('steps')).filter((file) => file.endsWith('.gguf'))).toEqual(
-    ['120', '80'].map((step) => `gemma4-moe-vision-step${step}-Q8_0.gguf`),
-  );
+  const names = ['120', '80'].map((step) => `gemma4-moe-vision-step${step}`);
+  expect(readdirSync(at('steps')).filter((file) => file.endsWith('.gguf'))).toEqual([
+    ...names.map((name) => `${name}-Q8_0.gguf`),
+    ...names.map((name) => `mmproj-${name}-F16.gguf`),
+  ]);
   copyAdapter('gemma4-rslora', last);
   const { stderr } = await runQuantd(args, { data: at('data') });
   expect(stderr).toMatch(/QD-6001.*the adapter or an option has changed.*hint: add --overwrite/s);

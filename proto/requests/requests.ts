@@ -213,6 +213,8 @@ export const quantizeRequest = z.strictObject({
   imatrix: namedFile.optional(),
   /** Computes an importance matrix first. Cannot be combined with `imatrix`. */
   calibration: calibrationRequest.optional(),
+  /** With it, a type that needs an imatrix is refused, and not calibrated on the default text. */
+  noCalibration: z.literal(true).optional(),
   /** `--chunks` for the calibration that the recipe asks for, if `calibration` is not set. */
   recipeChunks: z.int().min(1).optional(),
   shareCalibration,

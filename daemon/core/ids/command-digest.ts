@@ -14,6 +14,7 @@ const IGNORED_FIELDS: ReadonlySet<string> = new Set([
   'keepExisting',
   'keepMoments',
   'keepSource',
+  'noCalibration',
   'out',
   'overwrite',
   'stream',

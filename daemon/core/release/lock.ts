@@ -147,6 +147,7 @@ export function requestedOptionsOf(
     overwrite,
     imatrix,
     calibration,
+    noCalibration,
     dryRun,
     isStrict,
     isForecast,

@@ -81,7 +81,8 @@ export async function resolveOptions(
   const sizes = measured || command.best ? modelSizes(model, name) : undefined;
   const { request, notices } = withImplied(command, stated, sizes);
   for (const text of notices) report({ type: 'notice', text });
-  return measured ? await withNeededCalibration(request, model, { ports, report }) : request;
+  if (!measured || request.noCalibration) return request;
+  return await withNeededCalibration(request, model, { ports, report });
 }
 
 /** A type that cannot be made without an imatrix gets one from the default text. */
