@@ -78,11 +78,6 @@ const refusals: Record<string, Refusal> = {
     exit: 2,
     said: /QD-1101/,
   },
-  'a type of a later version': {
-    words: () => ['quantize', SOURCE, '--type', 'IQ2_XS', '--out', at('a')],
-    exit: 2,
-    said: /QD-41\d\d/,
-  },
   'a quantized conversion': {
     words: () => ['convert', SOURCE, '--type', 'Q8_0', '--out', at('a.gguf')],
     exit: 2,

@@ -199,10 +199,17 @@ function planStored(run: RunConditions): Strategy {
   const shared = mayShare ? planWindows(run, true) : undefined;
   if (shared !== undefined && hasSpace(shared)) return shared;
   const separate = deletesGram ? planWindows(run, false) : single;
-  if (shared === undefined) return separate;
-  // Shared sweeps store more activations. Without space for those, a slow run is better than none.
-  // An imatrix may be cached, so that only Gram matrices are sure to need their space.
-  const mayFit = deletesGram ? hasSpace(separate) : !missingSpace(separate.disk.required);
+  return shared === undefined ? separate : fallBack(shared, separate, { deletesGram, isLarge });
+}
+
+/** Shared sweeps store more activations. Without space for those, a slow run is better than none. */
+function fallBack(
+  shared: Strategy,
+  separate: Strategy,
+  { deletesGram, isLarge }: Record<'deletesGram' | 'isLarge', boolean>,
+): Strategy {
+  // An imatrix may be cached, so only a calibration with Gram matrices is sure to need its space.
+  const mayFit = deletesGram ? hasSpace(separate) : countMissingBytes(separate.disk.required) === 0;
   // A run that is refused either way asks for the space of the faster one.
   if (!mayFit) return shared;
   return isLarge ? { ...separate, sharingShortfallBytes: countShortfall(shared) } : separate;
