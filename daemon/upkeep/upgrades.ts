@@ -34,8 +34,9 @@ export interface UpgradeParts {
 }
 
 const LOOK_MS = 2000;
-// Each attempt downloads the package.
-const RETRY_MS = 15 * 60_000;
+// A broken link is soon back, but each attempt downloads the package. So the wait doubles.
+const RETRY_MS_MIN = 5000;
+const RETRY_MS_MAX = 15 * 60_000;
 const DOWNLOAD_MS_MAX = 30 * 60_000;
 // Machines of two versions hang up on each other, which may hit a request as it begins.
 const ATTEMPTS_MAX = 4;
@@ -47,6 +48,7 @@ export class Upgrades {
   readonly #packing = new Mutex();
   #upgrading: Promise<Upgraded> | undefined;
   #retryAtMs = Number.NEGATIVE_INFINITY;
+  #retryMs = RETRY_MS_MIN;
 
   constructor(parts: UpgradeParts) {
     this.#parts = parts;
@@ -112,7 +114,8 @@ export class Upgrades {
     const { version = settings.version } = findOwner(cluster.view()) ?? {};
     if (!isOlder(settings.version, version)) return;
     this.upgrade().catch((error: unknown) => {
-      this.#retryAtMs = clock.now() + RETRY_MS;
+      this.#retryAtMs = clock.now() + this.#retryMs;
+      this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS_MAX);
       log.write('warn', `cannot upgrade to quantd ${version}: ${reasonOf(error)}`);
     });
   }
