@@ -219,7 +219,9 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
   });
 
   test('an interrupted download leaves nothing behind', async () => {
-    const machine = await makeMachine({ mocks: { curl: 'kill -INT $PPID; exit 130' } });
+    // Ctrl-C reaches both the installer and the subshell of its pipe.
+    const curl = 'kill -INT $(/bin/ps -o ppid= -p $PPID) $PPID; exit 130';
+    const machine = await makeMachine({ mocks: { curl } });
     const line = `${INSTALL} ${files.url}/${TARBALL} || echo "exit $?"`;
     expect(await machine.must(line)).toContain('exit 130');
     expect(machine.list()).toEqual([]);
