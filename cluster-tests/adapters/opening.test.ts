@@ -371,7 +371,7 @@ test('refuses a truncated adapter, and --base without an adapter', async () => {
     detail: { file: 'adapter_model.safetensors' },
   });
   const base = join(published, 'llama3');
-  await expect(describe(base, { base })).rejects.toThrow('SOURCE is not an adapter');
+  await expect(describe(base, { base })).rejects.toThrow('the model is not an adapter');
 });
 
 test('refuses a factor that is not finite', async () => {

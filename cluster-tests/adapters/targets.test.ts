@@ -97,7 +97,7 @@ test('--adapter-only explains an overflow, a folder as output, and a model as so
   );
   expect(existsSync(`${folder}/dir`)).toBe(false);
   expect((await convertAlone(nemotron, `${folder}.gguf`)).stderr).toMatch(
-    /QD-2234\W+SOURCE is not an adapter/,
+    /QD-2234\W+the model is not an adapter/,
   );
 });
 

@@ -144,6 +144,8 @@ describe.skipIf(requireOrSkip('outcomes in a browser', whyNoBrowser))('the page'
           .getByText(desk.outputs)
           .first()
           .waitFor();
+        // Cleaning would free the other disk.
+        expect(await page.locator('.fault').innerText()).not.toContain('Free disk space');
         await look(page, 'disk-full');
         truncateSync(filler);
         await press(page, 'Resume run 1');

@@ -172,7 +172,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
       const args = ['quantize', 'test-org/tiny', ...out, '--hub-url', hub.url, '--json'];
       const run = await runQuantd([...args, '--keep-source'], { data: join(disk.path, 'data') });
       const fault = parseEvents(run).at(-1);
-      expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of SOURCE') });
+      expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of download') });
       expect(servedBytes(hub)).toBe(
         firstFragmentBytes(repository) + (await headerBytes(repository)),
       );

@@ -1,7 +1,7 @@
 /** Deletes what runs have left on the disks, after it has shown how much that is. */
 
 import { useState } from 'preact/hooks';
-import { bytesHeld, type CleanReport } from '../../../proto/reports/held-data.ts';
+import type { CleanReport } from '../../../proto/reports/held-data.ts';
 import { bytesText } from '../../../proto/sizes.ts';
 import { post } from './requests.tsx';
 import { toSentence } from './sentences.ts';
@@ -12,7 +12,8 @@ type State =
   | { readonly step: 'failed'; readonly what: string };
 
 function freedBytes({ freed, machines = [] }: CleanReport): number {
-  return machines.reduce((sum, machine) => sum + machine.freedBytes, bytesHeld(freed));
+  const amounts = [...freed.map(({ bytes }) => bytes), ...machines.map((one) => one.freedBytes)];
+  return amounts.reduce((sum, bytes) => sum + bytes, 0);
 }
 
 function statusText(state: State): string {

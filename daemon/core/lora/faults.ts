@@ -52,7 +52,7 @@ export function mismatch({ file, name }: Named, why: string): FaultError {
 }
 
 export function notAnAdapter(detail: FaultDetail): FaultError {
-  return new FaultError({ ...loraFaults.base, what: 'SOURCE is not an adapter' }, detail);
+  return new FaultError({ ...loraFaults.base, what: 'the model is not an adapter' }, detail);
 }
 
 /** For a tensor without a target. The base model is blamed only if another one could have that target. */
