@@ -1,7 +1,6 @@
 /** The last step: compares the quick and the best file, shows the command, and starts it. */
 
 import { useEffect, useState } from 'preact/hooks';
-import { findDefect } from '../../proto/defects.ts';
 import type { ResolvedModel } from '../../proto/page/answers.ts';
 import { commandLine, quantizeCommand } from '../../proto/page/commands.ts';
 import type { PageJob } from '../../proto/page/requests.ts';
@@ -63,6 +62,9 @@ export function StartStep(props: StartStepProps) {
   const size = `${bytesText(props.type.bytes)}${props.hasMmproj ? ', and an mmproj file' : ''}`;
   // The shown command needs an absolute path: its quotes would keep a shell from expanding `~`.
   const job = { ...chosen.job, folder: findLine((best ?? quick).plan, 'folder')?.path ?? folder };
+  const defects = plan.lines.flatMap((line) =>
+    line.type === 'notice' && line.kind === 'defect' ? line.text : [],
+  );
   const isEstimated = findLine(plan, 'estimate') !== undefined;
   const setFolder = (text: string): void => {
     setEditing(false);
@@ -120,8 +122,7 @@ export function StartStep(props: StartStepProps) {
       {job.folder !== folder && <p class="quiet small about-path">The file goes to {job.folder}</p>}
       {allowed.length > 0 && (
         <p class="caveat">
-          You have accepted that {allowed.map((code) => findDefect(code)?.what).join(', and that ')}
-          .{' '}
+          You have accepted this defect: {defects.join('; ') || allowed.join(', ')}.{' '}
           <button type="button" class="link" onClick={() => changeForm({ allow: undefined })}>
             Undo
           </button>

@@ -5,7 +5,6 @@
  */
 
 import { useEffect, useState } from 'preact/hooks';
-import { findDefect } from '../../../proto/defects.ts';
 
 const FIELDS = [
   'model',
@@ -59,7 +58,7 @@ export function allowDefect(code: string): void {
 }
 
 export function listAllowed({ allow = '' }: Form): string[] {
-  return allow.split(',').filter(findDefect);
+  return allow.split(',').filter(Boolean);
 }
 
 export function useForm(): Form {
