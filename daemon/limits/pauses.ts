@@ -178,13 +178,13 @@ export class Pauses {
     if (this.#isOnBattery && batteryReach !== undefined)
       pauses.push({ why: 'on battery', reach: batteryReach });
     if (Math.max(...this.#othersShares) > (busyShare ?? (isGuest ? GUEST_BUSY_SHARE : 1))) {
-      const why = 'while other programs use the CPU (see --busy)';
+      const why = 'while other programs keep it busy';
       pauses.push({ why, reach: busyShare === undefined ? 'others' : 'queued' });
     }
     if (this.#fullDisk !== undefined)
       pauses.push({ why: 'while its disk is full', reach: 'others' });
     if (this.#spent?.day === dayOf(now) && this.#spent.limit === dailyDownloadBytes)
-      pauses.push({ why: 'until tomorrow (see --daily-download)', reach: 'others' });
+      pauses.push({ why: 'until tomorrow, at its daily download limit', reach: 'others' });
     return pauses;
   }
 
