@@ -89,7 +89,8 @@ function checkExecutable(home: string): void {
 
 /** Runs the command as its user will. @throws Error unless it answers with this version */
 export function checkCommand(command: string, version: string): void {
-  const options = { encoding: 'utf8', windowsHide: true } as const;
+  // With `windowsHide`, cmd would get a console without a title, in which Node aborts.
+  const options = { encoding: 'utf8' } as const;
   const result = isWindows
     ? spawnSync(`"${command}" --version`, { ...options, shell: true })
     : spawnSync(command, ['--version'], options);
