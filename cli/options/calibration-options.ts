@@ -86,6 +86,8 @@ export function calibrationOf(
     return undefined;
   }
   const texts = options.calibration.length > 0 ? options.calibration : [DEFAULT_TEXT];
+  if (texts.includes(NO_TEXT))
+    command.error('error: --calibration none cannot be mixed with texts');
   const files = texts.filter((text) => text !== DEFAULT_TEXT).map(givenFile);
   if (files.length < texts.length && new Set(texts).size > 1) {
     command.error('error: --calibration default cannot be mixed with other texts');

@@ -92,18 +92,7 @@ afterAll(async () => {
 });
 
 test('guests that falsify a unit or a sum are reported and banned, and the release is correct', async () => {
-  const args = [
-    'release',
-    MODEL,
-    '--hub-url',
-    hub.url,
-    '--type',
-    'Q4_K_M',
-    '--calibration',
-    'none',
-    '--yes',
-    '--json',
-  ];
+  const args = ['release', MODEL, '--hub-url', hub.url, '--type', 'Q4_K_M', '--yes', '--json'];
   args.push(
     '--calibration',
     'fixtures/evaluation.txt',
