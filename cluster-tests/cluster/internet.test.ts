@@ -144,6 +144,12 @@ test('no command queries a DHT or loads its code unless asked to', async () => {
     ['agree', 'some/body'],
     ['doctor', ...NO_HUB],
     ['import', at('missing.gguf'), '--lm-studio'],
+    ['limits'],
+    ['pause'],
+    ['resume'],
+    ['retry', '99'],
+    ['update', at('missing'), '--check'],
+    ['upgrade'],
     ['leave'],
   ]) {
     used.add(words[0] ?? '');
