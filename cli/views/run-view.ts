@@ -354,7 +354,6 @@ export function renderPublished(event: EventOf<'published'>): string[] {
     uploadedBytes < bytes ? `${bytesText(uploadedBytes)} of ${bytesText(bytes)}` : bytesText(bytes);
   return [
     `sent     ${countedText(files, 'file')}, ${size}${pruned}, as commit ${commit}`,
-    ...visibility,
-    url,
+    [...visibility, url].join(': '),
   ];
 }

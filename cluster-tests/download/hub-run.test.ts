@@ -186,7 +186,7 @@ test('a release records its repository but not the token, and is published uncha
     { data, environment },
   );
   expect(published.stdout).toMatch(/^publish {2}my-org\/tiny-GGUF on http.* \(new, private\) · /);
-  expect(published.stdout).toMatch(/\nmy-org\/tiny-GGUF is private\n$/);
+  expect(published.stdout).toMatch(/\nmy-org\/tiny-GGUF is private: http\S+\n$/);
   const inspected = await mustRunQuantd(
     ['inspect', 'my-org/tiny-GGUF/tiny-Q8_0.gguf', '--json', '--hub-url', hub.url],
     { data, environment },
