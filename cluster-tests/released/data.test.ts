@@ -136,7 +136,7 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
     test('attach prints the summary of a finished --best run', async () => {
       const number = isSince(version, '0.7.0') ? '1' : '2';
       const printed = await mustRunQuantd(['attach', number], { data: at('studio') });
-      expect(printed.stdout).toMatch(/^use +Q2_K_MIXR/m);
+      expect(printed.stdout).toMatch(/^Best-Q2_K_MIXR\.gguf .* [\d.]+ ± .*^release /ms);
     });
   }
 
