@@ -88,6 +88,7 @@ test('the --best file for a GPU fits in its VRAM, and its recipe rebuilds it', a
 });
 
 test('the library reads vram as the command line does', () => {
-  expect(outputOptionsOf({ vram: '8GB' }).vram).toBe(8192 * MIB);
+  expect(outputOptionsOf({ vram: '8GB' }).vram).toEqual([8192 * MIB]);
+  expect(outputOptionsOf({ vram: '8GB,12GB' }).vram).toEqual([8192 * MIB, 12288 * MIB]);
   expect(() => outputOptionsOf({ vram: '8' })).toThrow();
 });
