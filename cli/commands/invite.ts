@@ -71,7 +71,7 @@ export async function invite(cluster: ClusterClient, options: InviteOptions): Pr
     writeWrapped(process.stderr, [CLOSED_WARNING]);
 }
 
-/** The numbers continue after those of earlier invites. */
+/** Numbering continues from the labels of earlier invites. */
 async function numberLabels(
   cluster: ClusterClient,
   stem: string,

@@ -5,7 +5,7 @@ import type { GuestsView } from '../../proto/reports/guests.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { tableText } from '../format.ts';
 
-/** What a guest's user is asked. */
+/** The requests that wait for the consent of a guest's user. */
 export function visitLines({ visit }: ClusterView): string[] {
   const asked = (visit?.asked ?? []).map(
     ({ repository, commit, hubUrl, bytes }) =>

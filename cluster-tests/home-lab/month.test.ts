@@ -59,7 +59,7 @@ class Lab {
   readonly #disk: SmallDisk;
   readonly #daemons = new Map<string, Daemon>();
   readonly #homes = new Map<string, Installation>();
-  /** What a machine's service manager would start again. */
+  /** The command with which each machine restarts. */
   readonly #commands = new Map<string, readonly string[]>();
 
   constructor(disk: SmallDisk) {

@@ -12,7 +12,7 @@ import { Watchers } from '../util/watchers.ts';
 import type { Conditions } from './conditions.ts';
 import type { LimitStore } from './limit-store.ts';
 
-/** Work for other machines, this machine's own runs, and those of them that were started with `--now`. */
+/** Work for other machines, this machine's queued runs, and runs started with `--now`. */
 const WORK = ['others', 'queued', 'now'] as const;
 export type WorkKind = (typeof WORK)[number];
 

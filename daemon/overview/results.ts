@@ -41,7 +41,7 @@ const COMPANION = /^(mmproj|mtp)-/;
 export class Results {
   readonly #parts: ResultsParts;
   readonly #checks = new FileChecks();
-  /** By run. A finished run does not change. */
+  /** The recorded results by run number. A finished run does not change. */
   readonly #recorded = new Map<number, readonly Recorded[]>();
 
   constructor(parts: ResultsParts) {

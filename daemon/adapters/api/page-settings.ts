@@ -5,7 +5,7 @@ import { pageMemory } from '../../../proto/page/requests.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 
 const FILE = 'page-settings';
-// As many as the data directory keeps runs.
+// This equals the number of runs that the data directory keeps.
 const DISMISSED_MAX = 100;
 
 const settings = z.object({

@@ -4,7 +4,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import type { Gpu } from './graphics-cards.ts';
 
 const VENDORS = { amd: 0x1002, intel: 0x8086, nvidia: 0x10de } as const;
-// The PCI ids of AMD's APUs are below this, and those of its cards above it.
+// AMD's APUs have PCI ids below this value, and its cards have higher ids.
 const AMD_CARD_IDS_FROM = 0x2000;
 /** The high byte of the PCI ids of Intel's cards: DG1, Alchemist and Battlemage. */
 const INTEL_CARD_FAMILIES: readonly number[] = [0x49, 0x56, 0xe2];

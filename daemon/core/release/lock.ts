@@ -198,7 +198,7 @@ export function isScoredAsBest({
   return hasImprovedOutputs(options) || calibration?.options.quick === true;
 }
 
-/** What the card says of a calibration. */
+/** The calibration's figures for the model card. */
 export function measuredOf(
   coverage: EventOf<'coverage'> | undefined,
   perplexity: EventOf<'perplexity'> | undefined,

@@ -56,7 +56,7 @@ export function probeHeader(
   const known = specials.filter((text) => KNOWN_END_TOKENS.includes(text));
   const stops = [...ends, ...known].filter((text) => text !== '');
   const prompts = renderPrompts(model, bos, render);
-  // Converters name the reserved tokens differently, so only those of the chat format count.
+  // Converters name the reserved tokens differently, so only the chat format's tokens count.
   const used = [...stops, ...(prompts ?? []).filter((prompt) => typeof prompt === 'string')].join();
   const probed = source?.specials ?? specials.filter((text) => used.includes(text));
   return {

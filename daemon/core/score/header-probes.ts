@@ -1,7 +1,7 @@
 /** The conversations and texts on which two headers are compared. */
 
 export interface ChatProbe {
-  /** For messages. */
+  /** The name to show in messages. */
   readonly name: string;
   readonly messages: readonly { readonly role: string; readonly content: string }[];
   readonly tools?: readonly object[];

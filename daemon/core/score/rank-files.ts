@@ -13,7 +13,7 @@ export interface Candidate {
   readonly file: string;
   readonly bytes: number;
   readonly kld: number;
-  /** As `sumRuns` returns them. */
+  /** The sums from `sumRuns`. */
   readonly runs: readonly number[];
   readonly tokens: number;
   /** Whether its header differs from the source's, or it may compute NaN. */

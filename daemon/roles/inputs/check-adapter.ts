@@ -41,7 +41,7 @@ export async function checkTextApplied(
 /**
  * A base weight is a 16-bit number, so rounding to that type takes a small update back. Blocks have a grid of their own,
  * on which an update survives on average.
- * @param types those of the outputs
+ * @param types the output types
  */
 export async function checkRounding(
   { estimateKept }: MergedParts,

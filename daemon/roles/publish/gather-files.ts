@@ -109,7 +109,7 @@ export async function gatherFiles(
   return { lock, card: card?.text, files: withCard, remote, leftOut };
 }
 
-/** Adds the outputs that are only in the repository, and marks those of which it has an earlier form. */
+/** Adds the outputs that are only in the repository, and marks the files that have an earlier version there. */
 async function withHubFiles(
   found: readonly SentFile[],
   { lock }: LockFile,

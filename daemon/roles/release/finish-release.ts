@@ -63,7 +63,7 @@ const PRIVATE_TEXT_NOTICE =
 
 /** What other machines have computed besides the files, if they have made the release (roles/spread). */
 export interface Delivered extends Omit<Makers, 'names'> {
-  /** By the first file of each output. */
+  /** The scores, keyed by each output's first file. */
   readonly scores: ReadonlyMap<string, CheckedScore | undefined>;
   readonly moments: PureLock['moments'];
 }
@@ -75,7 +75,7 @@ export interface Made {
 }
 
 export interface ReleaseParts {
-  /** As it was asked for. */
+  /** The user's original request. */
   readonly asked: ReleaseRequest;
   /** Complete, with all outputs of the release. */
   readonly request: QuantizeRequest;

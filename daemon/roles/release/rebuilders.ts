@@ -28,7 +28,7 @@ interface Gathered {
   /** The new text of rebuilt.ndjson. */
   readonly text: string;
   readonly keys: number;
-  /** With the number of keys that have confirmed each. */
+  /** Each output has the number of keys that have confirmed it. */
   readonly outputs: readonly LockedOutput[];
   /** Whether a line of this machine's own was left out. */
   readonly hasOwn: boolean;

@@ -44,7 +44,7 @@ export interface Making {
   readonly key: Identity;
   readonly previous?: PreviousRelease | undefined;
   readonly isNamed: boolean;
-  /** What others have signed. */
+  /** The attestations that others have signed. */
   readonly given: Awaited<ReturnType<typeof readGiven>>;
   /** The file of `--card`. */
   readonly own: CardParts | undefined;

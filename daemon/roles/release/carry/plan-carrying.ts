@@ -33,7 +33,7 @@ import { selectWork, type Work, withoutKept } from './select-work.ts';
 
 export type { CarryCheck, Work };
 
-/** What `quantd update` adds to a release's request. */
+/** The extra inputs of a release that `quantd update` runs. */
 export interface Updating {
   readonly earlier: EarlierRelease;
   /** Whether the release contains the texts, and the names of texts and matrix. */

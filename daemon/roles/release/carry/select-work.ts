@@ -1,5 +1,5 @@
 /**
- * Divides the outputs of a release into those that are carried, those that this run makes, and those of later batches.
+ * Decides for each output of a release whether it is carried over, made in this run, or left to a later batch.
  *
  *   the whole request + the earlier release ──▶ selectWork ──▶ a request without the postponed, and its carried outputs
  */
