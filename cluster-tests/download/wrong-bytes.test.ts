@@ -102,7 +102,11 @@ function findWeight(layer: number): number {
   );
   const name = Object.keys(header).find((each) => each.endsWith(`.${layer}.experts.gate_up_proj`));
   const [from = 0, to = 0] = header[name ?? '']?.data_offsets ?? [];
-  return start + from + 4 * random.below((to - from) / 4) + 3;
+  for (;;) {
+    const offset = start + from + 4 * random.below((to - from) / 4);
+    // The fixture has runs of zeros and of tiny weights, in which a flip changes no block.
+    if (Math.abs(file.readFloatLE(offset)) > 0.03) return offset + 3;
+  }
 }
 
 function afterReads(count: number, place: number): (read: Read) => number | undefined {
@@ -210,6 +214,16 @@ test('in a piece that the coordinator relays', async () => {
   await startCluster(data, ['--threads', '1'], ['--threads', '0']);
   const flip = flipOnce(afterReads(0, findWeight(5)), { ...repository, access: 'gated' });
   await expectRepaired(flip, PLAIN, data, []);
+});
+
+test('in the source of a task that is rechecked, without blaming the worker', async () => {
+  const data = newFolder();
+  await startCluster(data, ['--threads', '1'], ['--threads', '0', '--repeat', '100']);
+  flipOnce(afterReads(0, findWeight(0)));
+  expect(await quantize(NAME, PLAIN, data, newFolder())).toMatchObject({
+    code: 'QD-6801',
+    why: 'machines used different versions of it',
+  });
 });
 
 test('a failed stream does not make another command stream', async () => {

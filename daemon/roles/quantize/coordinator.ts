@@ -115,8 +115,7 @@ export class Coordinator {
       ...repeats,
       machines: this.#machines,
       hasRemoteGram: (task) => this.#leases.hasRemoteGram(task),
-      make: (peer, task, signal, use) =>
-        this.#make(peer, [{ task, extents: [...this.#task(task).extents.keys()] }], signal, use),
+      make: (...recheck) => this.#makeAgain(...recheck),
       onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
       stop: this.#stop,
     });
@@ -304,6 +303,34 @@ export class Coordinator {
     });
   }
 
+  /** A bad download also gives other blocks. It fails the run here, so that no machine is blamed for it. */
+  #makeAgain(
+    peer: PeerId,
+    task: number,
+    signal: AbortSignal,
+    use: (answer: LeaseAnswer) => Promise<void>,
+  ): Promise<void> {
+    const extents = [...this.#task(task).extents.keys()];
+    return this.#make(peer, [{ task, extents }], signal, (answer) => {
+      try {
+        this.#noteSource(peer, [task], answer);
+      } catch (error) {
+        if (!(error instanceof RefusedError)) this.#stop.abort(error);
+        throw error;
+      }
+      return use(answer);
+    });
+  }
+
+  /** @throws FaultError if another machine has used other source bytes for these tasks */
+  #noteSource(peer: PeerId, tasks: readonly number[], { fragments = [] }: LeaseAnswer): void {
+    const { proof } = this.#parts;
+    if (peer !== LOCAL_PEER && proof?.claim(peer, tasks, fragments) === false) {
+      throw new RefusedError('it did not report what it downloaded');
+    }
+    for (const task of tasks) proof?.used(peer, task);
+  }
+
   async #makeHere({ request, signal, answer }: Work<Lease>): Promise<void> {
     const { runner, source, proof, moments } = this.#parts;
     const [leased] = request.tasks;
@@ -326,15 +353,12 @@ export class Coordinator {
     answer: LeaseAnswer,
     signal: AbortSignal,
   ): Promise<void> {
-    const { proof, onAttested } = this.#parts;
-    const { signature, fragments = [], detour } = answer;
+    const { onAttested } = this.#parts;
+    const { signature, detour } = answer;
     this.#machines.detour(peer, detour);
-    if (peer !== LOCAL_PEER && proof?.claim(peer, tasks, fragments) === false) {
-      throw new RefusedError('it did not report what it downloaded');
-    }
+    this.#noteSource(peer, tasks, answer);
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
     for (const task of tasks) {
-      proof?.used(peer, task);
       this.#repeats?.noteMaker(task, { peer, made, signature });
       this.#offloaded?.onMemberResult(task, made);
     }
