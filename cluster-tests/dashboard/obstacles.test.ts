@@ -209,7 +209,13 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
     await results.getByRole('heading', { name: 'Tiny-Chat-Q8_0.gguf' }).waitFor();
     await look(third, 'resume');
     rmSync(obstacle);
+    // While the resumed run waits for its turn, it must not make way for the run that has ended since.
+    await press(third, /^Pause /);
+    await third.getByRole('button', { name: /^Resume (?!run)/ }).waitFor();
     await press(third, 'Resume run 2');
+    await third.getByRole('button', { name: 'Cancel run 2' }).waitFor();
+    expect(await third.getByRole('button', { name: 'Add to Ollama', exact: true }).count()).toBe(0);
+    await press(third, /^Resume (?!run)/);
     // The token was lost with the daemon.
     await enter(third, 'Access token', TOKEN);
     await third.getByRole('button', { name: 'Add to Ollama', exact: true }).waitFor();

@@ -204,7 +204,9 @@ export class Overviews implements LocalOverviews {
     const { watches } = this.#parts.service;
     const running = this.#running();
     const latest = runs.toSorted((a, b) => a.line.since.localeCompare(b.line.since)).at(-1);
-    const shown = runs.find(({ line }) => line.run === running?.run) ?? latest;
+    // A resumed run waits since it was first asked for, so a run that has ended may be the latest.
+    const current = running ?? this.#held().find(takesWorkers);
+    const shown = runs.find(({ line }) => line.run === current?.run) ?? latest;
     if (shown === undefined) return { machines: this.#machines(running) };
     const { record, line } = shown;
     const history = await watches.historyOf(line.run);
