@@ -9,6 +9,6 @@ await setup({ dev: true });
 runOrExit(process.execPath, ['kernels/build.mjs', '--isa=all', '--bench']);
 const beside = hasLlama() ? ['--oracle', `${libraries}/libggml-base.so`] : [];
 runOrExit('build/kernels/bench', [...smoke, ...beside]);
-for (const name of ['whole', 'home', 'measure']) {
+for (const name of ['whole', 'home', 'peers']) {
   runOrExit(process.execPath, [`scripts/bench/bench-${name}.mjs`, ...smoke]);
 }

@@ -1,11 +1,4 @@
-/**
- * Large layers: a checkpoint of two layers of the published MoE, ready to be run.
- *
- *   directory ──▶ writeLargeLayers ──▶ checkpoint of 3.3 GB ──▶ openLayers ──▶ layers, placed weights
- *
- * For the benchmark of a measurement (scripts/bench/bench-measure.mjs): one sliding and one full
- * layer, a small vocabulary, random weights of the spread of real ones.
- */
+/** Writes a layer of Gemma 4 26B's size for scripts/bench/bench-best.mjs, and opens any checkpoint's layers for the kernels. */
 
 import { join } from 'node:path';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
@@ -19,19 +12,15 @@ import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
 
-export { loadForward } from '../../daemon/adapters/native/forward.ts';
-export { sumsBytes } from '../../daemon/core/importance/statistics.ts';
-export { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-export { drawChunks } from './checkpoints.ts';
-
+// One of the model's 30 layers, and that share of its vocabulary.
 const large = {
   name: 'large-layers',
   seed: 1,
   dtype: 'BF16',
   shards: 2,
-  vocabulary: 2048,
+  vocabulary: 8704,
   hidden: 2816,
-  layers: 'SF',
+  layers: 'F',
   heads: 16,
   kvHeads: 8,
   globalKvHeads: 2,
@@ -43,26 +32,8 @@ const large = {
   window: 1024,
 } as const satisfies CheckpointSpec;
 
-/** The same in small, for a look whether it all still runs. */
-const small = {
-  ...large,
-  vocabulary: 320,
-  hidden: 256,
-  heads: 4,
-  kvHeads: 2,
-  globalKvHeads: 1,
-  headDim: 32,
-  globalHeadDim: 64,
-  dense: 96,
-  experts: { count: 8, used: 2, width: 64, form: 'stacked' },
-} as const satisfies CheckpointSpec;
-
-export async function writeLargeLayers(
-  directory: string,
-  isSmall: boolean,
-  changes: Partial<CheckpointSpec> = {},
-): Promise<void> {
-  await writeRepeatedCheckpoint(directory, { ...(isSmall ? small : large), ...changes });
+export async function writeLargeLayer(directory: string): Promise<void> {
+  await writeRepeatedCheckpoint(directory, large);
 }
 
 interface OpenLayers extends Omit<Pass, 'model'> {

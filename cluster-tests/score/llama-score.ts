@@ -28,12 +28,12 @@ interface Difference {
   readonly error: number;
 }
 
-interface ScoredText {
+export interface ScoredText {
   readonly chunks: number;
   readonly ctx: number;
   /** The first position that counts; by default the middle. */
   readonly first?: number;
-  readonly name?: 'evaluation' | 'human';
+  readonly name?: 'evaluation' | 'human' | 'quantd-default-2';
 }
 
 export const scoresOf = (events: readonly { readonly type?: unknown }[]): EventOf<'score'>[] =>
@@ -93,7 +93,7 @@ export async function besideLlama(
 export const isFar = ({ ours, theirs, error }: Difference): boolean =>
   !(Math.abs(ours - theirs) <= error / 10);
 
-async function chunksOf(
+export async function chunksOf(
   gguf: string,
   { chunks, ctx, name = 'evaluation' }: ScoredText,
 ): ReturnType<typeof openCalibration> {

@@ -13,6 +13,7 @@ import { load, root } from '../load.mjs';
 import { setup } from '../setup.mjs';
 import { CORES, Home, whyNoMachines } from './bench-machines.mjs';
 import { hashSource, scratchIn } from './bench-programs.mjs';
+import { downloadModel, SMOL } from './bench-source.mjs';
 import { drawTimeline } from './bench-timeline.mjs';
 
 const { values: given } = parseArgs({
@@ -33,7 +34,6 @@ const SAMPLE_MS = 100;
 // Asking takes some of the coordinator's share.
 const ACTIVITIES_MS = 1000;
 const GRANITE = 'ibm-granite/granite-3.1-1b-a400m-instruct';
-const SMOL = 'HuggingFaceTB/SmolLM2-1.7B-Instruct';
 const REPOSITORY = 'bench/bench';
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
@@ -101,11 +101,11 @@ function withPasses(verb, spec, options) {
 
 const bestOf = (repository) => ({
   ...withPasses('quantize', tiny, [...best, ...defaultText]),
-  ...(!smoke && { source: () => realModel(repository) }),
+  ...(!smoke && { source: () => downloadModel(repository) }),
 });
 
 const imatrix = (tokens) => ({
-  source: () => (smoke ? generated(tiny) : realModel(REAL_MODEL)),
+  source: () => (smoke ? generated(tiny) : downloadModel(REAL_MODEL)),
   command: (source, out) => [
     'imatrix',
     source,
@@ -160,22 +160,6 @@ async function generated(spec) {
   const path = join(fs.mkdtempSync(join(scratch, 'source-')), 'bench');
   const { writeRepeatedCheckpoint } = await load('support/checkpoints/generate.ts');
   await writeRepeatedCheckpoint(path, spec);
-  return path;
-}
-
-/** The machines cannot reach a hub, so it is downloaded first; undefined if that is not possible. */
-async function realModel(repository) {
-  const path = join(root, 'build/models', repository);
-  const files = ['config.json', 'tokenizer.json', 'tokenizer_config.json', 'model.safetensors'];
-  const missing = files.filter((file) => !fs.existsSync(join(path, file)));
-  if (missing.length > 0 && (await isWithoutRealModel(repository))) return undefined;
-  fs.mkdirSync(path, { recursive: true });
-  for (const file of missing) {
-    const response = await fetch(`${HUB}/${repository}/resolve/main/${file}`);
-    if (!response.ok) throw new Error(`${response.url} answers with status ${response.status}`);
-    await fs.promises.writeFile(join(path, 'download'), response.body);
-    fs.renameSync(join(path, 'download'), join(path, file));
-  }
   return path;
 }
 
@@ -341,7 +325,7 @@ if (why !== undefined) {
   process.exit();
 }
 await setup({ dev: true });
-const { HUB, REAL_MODEL, isWithoutRealModel } = await load('support/real-model.ts');
+const { REAL_MODEL } = await load('support/real-model.ts');
 const scratch = scratchIn(tmpdir());
 const homes = new Set();
 const results = [];

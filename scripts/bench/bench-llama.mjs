@@ -1,5 +1,6 @@
 // Bench llama: a model in libllama as users run it on a CPU: no BLAS, so activations are rounded to 8 bits, and
-// the default cache and attention.
+// the default cache and attention. QUANTD_ISA=avx2 limits it to AVX2, like quantd.
+import { readFileSync } from 'node:fs';
 import { Template } from '@huggingface/jinja';
 import koffi from 'koffi';
 import { bindInference, openLibraries } from '../../cluster-tests/oracle/llama-libraries.mjs';
@@ -12,7 +13,8 @@ lib.func('void llama_log_set(Log *log, void *user)')(
   koffi.register(() => undefined, koffi.pointer(Log)),
   null,
 );
-ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(libraries);
+/** The name of the CPU backend in use, such as haswell or zen4. */
+export const cpuBackend = loadBackend();
 lib.func('void llama_backend_init()')();
 const llama = {
   ...bindInference(lib),
@@ -38,6 +40,18 @@ const KV_UNIFIED_FLAG = 1 << 8;
 const BATCH_TOKENS_MAX = 16384;
 const MICRO_BATCH_TOKENS = 1024;
 const TOKEN_BYTES_MAX = 256;
+
+function loadBackend() {
+  if (process.env['QUANTD_ISA'] === 'avx2') {
+    // quantd's AVX2 kernels also use AVX-VNNI where the processor has it.
+    const hasVnni = readFileSync('/proc/cpuinfo', 'utf8').includes('avx_vnni');
+    const file = `${libraries}/libggml-cpu-${hasVnni ? 'alderlake' : 'haswell'}.so`;
+    ggml.func('void *ggml_backend_load(const char *file)')(file);
+  } else {
+    ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(libraries);
+  }
+  return /libggml-cpu-(\w+)\.so/.exec(readFileSync('/proc/self/maps', 'utf8'))?.[1];
+}
 
 /** @typedef {import('../../cluster-tests/tasks/language-model.ts').LanguageModel} LanguageModel */
 

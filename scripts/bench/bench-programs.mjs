@@ -9,7 +9,7 @@ import { root } from '../load.mjs';
 
 export const libraries = join(root, 'node_modules/@node-llama-cpp/linux-x64/bins/linux-x64');
 // As kernels/system/posix.cpp.
-const NICENESS = 10;
+export const NICENESS = 10;
 // Of /proc, where x86-64 and Arm Linux count CPU time.
 const TICKS_PER_SECOND = 100;
 
@@ -51,6 +51,7 @@ export function runQuantd(args, data) {
   return timed(() => promisify(execFile)(process.execPath, all, { cwd: root, maxBuffer: 2 ** 28 }));
 }
 
+/** @type {(ran: { stdout: string }) => import('../../proto/events/events.ts').RunEvent[]} */
 export const eventsOf = ({ stdout }) => stdout.trim().split('\n').map(JSON.parse);
 
 /** Gives `work` a child of cluster-tests/ that calls llama.cpp, and a function for its next answer. */
@@ -70,6 +71,20 @@ export async function withLlama(script, argument, work) {
   child.disconnect();
   await ended;
   return result;
+}
+
+/**
+ * The time of `llama_model_quantize`, without the start of its process.
+ * @param {{ input: string, output: string, ftype: number, options: object }} request
+ * @param {number} threads
+ * @returns {Promise<{ seconds: number, cpu: number }>}
+ */
+export function quantizeInLlama(request, threads) {
+  return withLlama('oracle/llama-child.mjs', `${threads}`, async (child, answer) => {
+    await answer();
+    child.send({ id: 0, task: 'quantize', ...request });
+    return timed(answer, child.pid);
+  });
 }
 
 /** A copy of this checkout's program that loads other kernels. @param {string} addon */

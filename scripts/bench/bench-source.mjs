@@ -1,5 +1,5 @@
-// Bench source: a large BF16 GGUF with numbers of the spread of real weights, and an importance
-// matrix for it.
+// Bench source: a published model, or a large BF16 GGUF with numbers of the spread of real weights
+// and an importance matrix for it.
 //
 //   bytes ──▶ sparse checkpoint ──▶ filled ──▶ `quantd convert` ──▶ GGUF, imatrix file, its weights
 //
@@ -8,23 +8,52 @@
 
 import {
   closeSync,
+  existsSync,
+  mkdirSync,
   openSync,
   readdirSync,
   readSync,
+  renameSync,
   rmSync,
   statSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { load } from '../load.mjs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { load, root } from '../load.mjs';
 import { runQuantd } from './bench-programs.mjs';
 
+export const SMOL = 'HuggingFaceTB/SmolLM2-1.7B-Instruct';
+// quantd does not remember the digest of a file that is younger than 2 s.
+const SETTLE_MS = 2100;
 // An odd number: the rows of a tensor, which are of even length, do not repeat in step with it.
 const DRAWN_WEIGHTS = 8_388_593;
 // The spread of the matrices of published models is 0.01 to 0.05.
 const WEIGHT_SCALE = 0.05;
 const SEED = 1;
+
+/**
+ * Returns the folder in build/models/ of a model in one file, or undefined if the hub cannot be reached.
+ * @param {string} repository
+ */
+export async function downloadModel(repository) {
+  const { HUB, isWithoutRealModel } = await load('support/real-model.ts');
+  const path = join(root, 'build/models', repository);
+  const files = ['config.json', 'tokenizer.json', 'tokenizer_config.json', 'model.safetensors'];
+  const missing = files.filter((file) => !existsSync(join(path, file)));
+  if (missing.length > 0 && (await isWithoutRealModel(repository))) return undefined;
+  mkdirSync(path, { recursive: true });
+  for (const file of missing) {
+    const response = await fetch(`${HUB}/${repository}/resolve/main/${file}`);
+    if (!response.ok) throw new Error(`${response.url} answers with status ${response.status}`);
+    await writeFile(join(path, 'download'), response.body);
+    renameSync(join(path, 'download'), join(path, file));
+  }
+  if (missing.length > 0) await sleep(SETTLE_MS);
+  return path;
+}
 
 /** Weights as bf16: sums of four even draws, which is close to a normal distribution. */
 function drawWeights(count) {

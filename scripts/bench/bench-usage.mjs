@@ -12,6 +12,7 @@ const SHOWN_EVENTS = ['fault', 'held-out', 'tuned'];
 
 /**
  * @typedef {object} Usage
+ * @property {number} seconds
  * @property {number} cpu Seconds.
  * @property {{ memory: number, disk: number }} peak Bytes.
  * @property {Map<string, number>} stageSeconds
@@ -76,10 +77,10 @@ export function measureRun(program, args, folder) {
 }
 
 /** @param {Usage} usage */
-export function usageText({ cpu, peak, stageSeconds }) {
+export function usageText({ seconds, cpu, peak, stageSeconds }) {
   const gigabytes = (/** @type {number} */ bytes) => `${(bytes / 1e9).toFixed(2)} GB`;
   return [
-    `${Math.round(cpu)} CPU s, memory ${gigabytes(peak.memory)}, disk ${gigabytes(peak.disk)}`,
-    ...[...stageSeconds].map(([stage, seconds]) => `  ${stage} ${Math.round(seconds)} s`),
+    `${Math.round(seconds)} s, ${Math.round(cpu)} CPU s, memory ${gigabytes(peak.memory)}, disk ${gigabytes(peak.disk)}`,
+    ...[...stageSeconds].map(([stage, taken]) => `  ${stage} ${Math.round(taken)} s`),
   ].join('\n');
 }

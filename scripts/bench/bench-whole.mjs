@@ -12,7 +12,7 @@ import { cpus, loadavg } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { setup } from '../setup.mjs';
-import { eventsOf, hasLlama, runQuantd, scratchIn, timed, withLlama } from './bench-programs.mjs';
+import { eventsOf, hasLlama, quantizeInLlama, runQuantd, scratchIn } from './bench-programs.mjs';
 import { makeGguf } from './bench-source.mjs';
 
 const FTYPES = { Q4_K_M: 15, IQ2_XXS: 19, IQ3_XXS: 23 };
@@ -65,18 +65,8 @@ async function timeLlama(cache, output) {
   ];
   const options = { importance: weights, overrides };
   setCache(cache);
-  const ran = await withLlama('oracle/llama-child.mjs', threads, async (child, answer) => {
-    await answer();
-    child.send({
-      id: 0,
-      task: 'quantize',
-      input: source.path,
-      output,
-      ftype: FTYPES[type],
-      options,
-    });
-    return timed(answer, child.pid);
-  });
+  const request = { input: source.path, output, ftype: FTYPES[type], options };
+  const ran = await quantizeInLlama(request, Number(threads));
   const [digest] = String(execFileSync('sha256sum', [output])).split(' ');
   rmSync(output);
   return { ...ran, digests: [digest] };
