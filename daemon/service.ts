@@ -33,7 +33,6 @@ import type { Pace } from './adapters/hub/open-hub.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { pageOutTo } from './adapters/native/page-out.ts';
-import { cpuSeconds } from './adapters/system/cpu-clock.ts';
 import { system } from './adapters/system/system.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
@@ -62,6 +61,7 @@ import { Dispatcher } from './roles/spread/dispatcher.ts';
 import type { StartPorts } from './roles/start-run.ts';
 import { RunCarrier, type RunPeers } from './run-carrier.ts';
 import type { Settings } from './settings.ts';
+import { timingPorts } from './timing-ports.ts';
 
 // Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
 const DELAY_RESOLUTION_MS = 250;
@@ -137,10 +137,7 @@ export class Service implements LocalService {
       withWeights: (bytes, use) => withWeights(settings.dataDirectory, bytes, use),
       machine: settings.name,
       totalMemoryBytes: settings.totalMemoryBytes,
-      spentSeconds: () => {
-        const { compute, hash } = kernels.spent();
-        return { kernels: cpuSeconds(() => compute + hash), process: cpuSeconds() };
-      },
+      ...timingPorts({ ...options, isMember: peers !== undefined }),
       openOutputs: (directory) => openOutputDirectory(directory, kernels),
       peekOutput,
       kernels,

@@ -68,6 +68,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     parseToml: unsupported,
     parseYaml: unsupported,
     spentSeconds: unsupported,
+    speeds: { use: unsupported },
     withWeights: unsupported,
   };
 }

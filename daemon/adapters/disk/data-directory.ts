@@ -14,6 +14,7 @@ import { UPGRADE } from '../../../proto/build.ts';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { LOG_FOLDER, logNumbers } from '../../../proto/formats/log-entry.ts';
 import { RUNS_FOLDER } from '../../../proto/formats/run-record.ts';
+import { SPEEDS_FILE } from '../../../proto/formats/speeds.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
@@ -46,6 +47,7 @@ const FILES = [
     'guests',
     'agreed',
     'limits',
+    SPEEDS_FILE,
   ],
 ];
 /** Their folders that have a folder for each result. */

@@ -8,7 +8,7 @@
 
 import type { MemorySplit } from '../../../proto/events/score.ts';
 import { blockTypes } from '../gguf/block-types.ts';
-import type { MetadataValue } from '../gguf/metadata.ts';
+import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
 import { isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
@@ -304,9 +304,10 @@ function hiddenOf(model: Sized): number {
 }
 
 function valueAt({ general, parameters, shape }: Sized, name: string): MetadataValue | undefined {
+  const wanted = `${shape.architecture}.${name}`;
+  const isWanted = ({ key }: KeyValue): boolean => key === wanted;
   // A model that was read from a GGUF has all its keys in `general`.
-  return [...parameters, ...general].find(({ key }) => key === `${shape.architecture}.${name}`)
-    ?.value;
+  return (parameters.find(isWanted) ?? general.find(isWanted))?.value;
 }
 
 /** The value for a layer, if the key has one per layer. */

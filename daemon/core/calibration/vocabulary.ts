@@ -195,11 +195,13 @@ const userDefined = ['<|start|>', '<|message|>', '<|channel|>', '<|constrain|>']
 function specialsOf(tokens: readonly string[], stated: readonly number[]): SpecialToken[] {
   const meanings = meaningsIn(tokens);
   const special: readonly (number | undefined)[] = Object.values(types);
-  return tokens.flatMap((text, id) => {
+  const specials: SpecialToken[] = [];
+  tokens.forEach((text, id) => {
     const type = meanings.has(text) ? meanings.get(text) : stated[id];
-    if (!special.includes(type) || text === '') return [];
-    return [{ id, text, always: type === types.userDefined }];
+    if (special.includes(type) && text !== '')
+      specials.push({ id, text, always: type === types.userDefined });
   });
+  return specials;
 }
 
 /** Texts with a fixed type; undefined for one that is never special. */

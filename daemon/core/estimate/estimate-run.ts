@@ -156,7 +156,7 @@ function basisOf({ peers, downloadBytes }: EstimateRequest): string[] {
   const others = peers.filter(({ isLocal }) => !isLocal);
   const all = [
     others.length === 0
-      ? 'with the speed that this machine has just measured'
+      ? 'with the speed that this machine has measured'
       : 'with the speeds that the machines measured when they started',
     ...others.map(linkText),
     downloadBytes === 0

@@ -53,7 +53,7 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
   const of = layer.operations.map((operation) => operationBytes(operation, layer, size));
   const most = (part: keyof Parts): number => Math.max(0, ...of.map((parts) => parts[part]));
   return (
-    FLOAT_BYTES * planRegisters(layer).width * tokens +
+    FLOAT_BYTES * registerWidth(layer) * tokens +
     threads * (POINTER_BYTES * (positions + 2 * SPAN_TOKENS) + 2048) +
     most('packed') +
     threads * (most('logits') + most('attention')) +
@@ -61,6 +61,15 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
     gramScratch(layer, size) +
     ALIGNMENT_BYTES
   );
+}
+
+// The search for a micro-batch size asks about every layer many times.
+const registerWidths = new WeakMap<Layer, number>();
+
+function registerWidth(layer: Layer): number {
+  const width = registerWidths.get(layer) ?? planRegisters(layer).width;
+  registerWidths.set(layer, width);
+  return width;
 }
 
 /** The packed chunks of the widest span. */

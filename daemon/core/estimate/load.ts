@@ -2,13 +2,13 @@
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 
-// Below this, the benchmarks' own waits for the disk explain the difference.
+// Below this, a short benchmark's own waits explain the difference.
 const CROWDING_MIN = 2;
 
 /**
  * How many times slower this machine computes than it offers. Homes are placed as if all machines did, since at its
  * offered speed a slow coordinator would keep layers that are well worth sending.
- * @param crowding wall time of the benchmarks, divided by their CPU time
+ * @param crowding wall time of a short benchmark, divided by its CPU time
  */
 export function slowdownOf(crowding: number): number {
   return Number.isFinite(crowding) && crowding >= CROWDING_MIN ? crowding : 1;

@@ -25,9 +25,9 @@ import { integerRanges, valueBytes, valueTypeIds, wideRanges } from './value-typ
 // (`nomic-bert.block_count`); a chat template's name may have capitals (`tokenizer.chat_template.toolUse`).
 const KEY_PATTERN = /^[\w-]+(\.[\w-]+)*$/;
 
-// A run lays out dozens of headers with the same vocabulary, so large arrays are encoded only once.
+// A run lays out dozens of headers with the same vocabulary, so large arrays are measured and encoded only once.
 const KEPT_ELEMENTS_MIN = 1024;
-const encodedArrays = new WeakMap<ArrayValue, Uint8Array>();
+const largeArrays = new WeakMap<ArrayValue, { readonly bytes: number; encoded?: Uint8Array }>();
 
 /** A buffer that is filled from its start. */
 export interface ByteWriter {
@@ -77,7 +77,7 @@ function measure(key: string, value: MetadataValue): number {
     case 'array':
       return value.value.length < KEPT_ELEMENTS_MIN
         ? 12 + measureArray(key, value)
-        : encodeArray(key, value).length;
+        : measureLargeArray(key, value);
     case 'string':
       return measureString(key, value.value);
     case 'bool':
@@ -92,16 +92,22 @@ function measure(key: string, value: MetadataValue): number {
   }
 }
 
-function encodeArray(key: string, array: ArrayValue): Uint8Array {
-  const known = encodedArrays.get(array);
-  if (known !== undefined) return known;
-  const size = 12 + measureArray(key, array);
-  if (size > HEADER_BYTES_MAX) {
-    throw new FaultError(ggufFaults.unwritableSize, { key, why: `an array of ${size} bytes` });
+function measureLargeArray(key: string, array: ArrayValue): number {
+  const bytes = largeArrays.get(array)?.bytes ?? 12 + measureArray(key, array);
+  if (bytes > HEADER_BYTES_MAX) {
+    throw new FaultError(ggufFaults.unwritableSize, { key, why: `an array of ${bytes} bytes` });
   }
-  const bytes = new Uint8Array(size);
+  if (!largeArrays.has(array)) largeArrays.set(array, { bytes });
+  return bytes;
+}
+
+/** Undefined for a small array. */
+function encodeLargeArray(array: ArrayValue): Uint8Array | undefined {
+  const known = largeArrays.get(array);
+  if (known === undefined || known.encoded !== undefined) return known?.encoded;
+  const bytes = new Uint8Array(known.bytes);
   writeArray({ bytes, view: new DataView(bytes.buffer), at: 0 }, array);
-  encodedArrays.set(array, bytes);
+  known.encoded = bytes;
   return bytes;
 }
 
@@ -168,7 +174,7 @@ export function writeMetadata(metadata: readonly KeyValue[], writer: ByteWriter)
   for (const { key, value, encoded } of metadata) {
     writeString(writer, key);
     writeU32(writer, valueTypeIds[value.type]);
-    const known = encoded ?? (value.type === 'array' ? encodedArrays.get(value) : undefined);
+    const known = encoded ?? (value.type === 'array' ? encodeLargeArray(value) : undefined);
     if (known === undefined) writeValue(writer, value);
     else writeBytes(writer, known);
   }

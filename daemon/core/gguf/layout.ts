@@ -81,7 +81,26 @@ export function layoutGguf(request: {
     throw new FaultError(ggufFaults.unwritableSize, { why: `a header of ${dataStart} bytes` });
   }
   const { placed, fileBytes } = place(tensors, dataStart, alignment);
+  let header: Uint8Array | undefined;
+  return {
+    // Most layouts are only asked for their size, and a vocabulary takes megabytes.
+    get header() {
+      header ??= writeHeader(metadata, placed, dataStart, FIXED_BYTES + keyBytes + tensorBytes);
+      return header;
+    },
+    dataStart,
+    tensors: placed,
+    fileBytes,
+  };
+}
 
+/** @param unpaddedBytes as they were measured */
+function writeHeader(
+  metadata: readonly KeyValue[],
+  tensors: readonly PlacedTensor[],
+  dataStart: number,
+  unpaddedBytes: number,
+): Uint8Array {
   const header = new Uint8Array(dataStart);
   const writer: ByteWriter = { bytes: header, view: new DataView(header.buffer), at: 0 };
   writer.at = 4;
@@ -90,9 +109,9 @@ export function layoutGguf(request: {
   writeSize(writer, tensors.length);
   writeSize(writer, metadata.length);
   writeMetadata(metadata, writer);
-  for (const tensor of placed) writeTensorInfo(writer, tensor, dataStart);
-  assert(writer.at === FIXED_BYTES + keyBytes + tensorBytes, 'the header has the measured size');
-  return { header, dataStart, tensors: placed, fileBytes };
+  for (const tensor of tensors) writeTensorInfo(writer, tensor, dataStart);
+  assert(writer.at === unpaddedBytes, 'the header has the measured size');
+  return header;
 }
 
 function checkAlignment(metadata: readonly KeyValue[], alignment: number): void {

@@ -147,6 +147,14 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   return groups;
 }
 
+/** Every range of every row group lies within one of these. */
+export function listRanges({ source }: ModelTensor): readonly SourceRange[] {
+  if (source.kind !== 'checkpoint') return source.kind === 'gguf' ? source.parts : [];
+  const scales = (source.scales ?? []).flatMap((part) => [part, part.multiplier, part.divisor]);
+  const all = [...source.parts, ...scales, ...(source.scaling?.factors ?? [])];
+  return all.filter((range) => range !== undefined);
+}
+
 /** All rows as one group: too large for a task, but enough to estimate its time. */
 export function uncut(tensor: ModelTensor): RowGroup[] {
   const { rowsPerSlice, slices } = tensorRows(tensor.shape, tensor.headRows);

@@ -33,7 +33,13 @@ import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { ChannelGroup } from '../models/forward/channel-groups.ts';
-import { cutRowGroups, type RowGroup, sourceType, tensorRows } from '../models/row-groups.ts';
+import {
+  cutRowGroups,
+  type RowGroup,
+  sourceType,
+  tensorRows,
+  uncut,
+} from '../models/row-groups.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
@@ -147,8 +153,11 @@ export interface PlanRequest {
    * read is already in memory or downloaded.
    */
   readonly order?: TaskOrder;
-  /** Cuts a tensor into the rows of its tasks. Only a plan with the default can be run. */
-  readonly cut?: (tensor: ModelTensor) => RowGroup[];
+  /**
+   * A sketch is enough for an estimate, and cannot be run: it lacks the ids and channel scales, which take most of
+   * the time to plan. It has either the tasks of the run, or one task for each tensor.
+   */
+  readonly sketch?: 'tasks' | 'tensors';
 }
 
 /** Blocks for seconds with a large model; the daemon runs `planning` in turns instead. */
@@ -178,7 +187,7 @@ export function* planning(request: PlanRequest): Generator<void, Plan> {
   const arithmeticOf = arithmeticFor(tasks, request);
   const outputs: PlannedOutput[] = [];
   for (const [index, output] of request.outputs.entries()) {
-    const placed = placeExtents(output, index, taken.get(output) ?? [], request.sha256);
+    const placed = placeExtents(output, index, taken.get(output) ?? [], request);
     outputs.push({ ...placed, arithmetic: arithmeticOf(output) });
     yield;
   }
@@ -231,7 +240,7 @@ interface DraftTask extends Task {
 function draftTasks(tensor: ModelTensor, request: ScaledRequest): DraftTask[] {
   const { rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
   const drafts: ((group: RowGroup) => DraftTask)[] = [];
-  const { cut = cutRowGroups } = request;
+  const cut = request.sketch === 'tensors' ? uncut : cutRowGroups;
   return cut(tensor).map((group) => {
     // A row group is in one slice, so it has one weight for each column.
     const matrix = Math.floor(group.rowStart / rowsPerSlice);
@@ -248,48 +257,48 @@ function drafting(
 ): (group: RowGroup) => DraftTask {
   const { outputs, sha256 } = request;
   const { columns } = tensorRows(tensor.shape, tensor.headRows);
-  const factors = request.scaling?.of(matrix);
+  const factors = request.sketch ? undefined : request.scaling?.of(matrix);
   const slice = sliceOf(request.importance?.get(tensor.name), matrix);
   const { digest, span, heads } =
     request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix) ?? {};
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
-  const isMassive = digest && slice && hasMassiveInput(tensor.name, slice.weights);
+  // A sketch comes before the calibration, so its weights would show nothing.
+  const measured = request.sketch ? undefined : slice?.weights;
+  const isMassive = digest && measured && hasMassiveInput(tensor.name, measured);
   const mayRefine = digest !== undefined && !isMassive;
-  const wanted: Blocks[] = [];
-  const taken = new Map<OutputRequest, Blocks>();
-  for (const output of outputs) {
-    const blocks = blocksOf(output, tensor, mayRefine);
-    if (blocks === undefined) continue;
-    taken.set(output, blocks);
-    if (!wanted.some((other) => isAlike(other, blocks))) wanted.push(blocks);
-  }
+  const { wanted, taken } = listBlocks(outputs, tensor, mayRefine);
   const importance =
     slice && wanted.some(weightsOf) ? { values: slice.weights, digest: slice.digest } : undefined;
   const moments =
     digest && wanted.some(({ isRefined }) => isRefined) ? { digest, span } : undefined;
   const headGram = moments && heads;
-  const isFaint = importance !== undefined && hasFaintColumns(importance.values);
+  const isFaint = Boolean(importance && measured && hasFaintColumns(measured));
   return (group) => {
-    const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
+    const inputs = !request.sketch && [
+      ...inputFields(tensor, group, request),
+      ...factorFields(factors),
+    ];
     const extents = wanted.map((blocks) => {
       const { type, isRefined, keepsGrid } = blocks;
-      const unit = quantizeUnit(sha256, {
-        tensor: tensor.name,
-        group,
-        columns,
-        type,
-        inputs,
-        headRows: tensor.headRows,
-        importance: weightsOf(blocks),
-        moments: isRefined ? digest : undefined,
-        headGram,
-        keepsGrid,
-      });
+      const unit =
+        inputs &&
+        quantizeUnit(sha256, {
+          tensor: tensor.name,
+          group,
+          columns,
+          type,
+          inputs,
+          headRows: tensor.headRows,
+          importance: weightsOf(blocks),
+          moments: isRefined ? digest : undefined,
+          headGram,
+          keepsGrid,
+        });
       const bytes = group.rows * rowBytes(type, columns);
       return {
-        unit,
+        unit: unit || NO_UNIT,
         type,
         isRefined,
         bytes,
@@ -314,7 +323,21 @@ function drafting(
   };
 }
 
+/** The distinct blocks that the outputs want of a tensor, and which output takes which. */
+function listBlocks(outputs: readonly OutputRequest[], tensor: ModelTensor, mayRefine: boolean) {
+  const wanted: Blocks[] = [];
+  const taken = new Map<OutputRequest, Blocks>();
+  for (const output of outputs) {
+    const blocks = blocksOf(output, tensor, mayRefine);
+    if (blocks === undefined) continue;
+    taken.set(output, blocks);
+    if (!wanted.some((other) => isAlike(other, blocks))) wanted.push(blocks);
+  }
+  return { wanted, taken };
+}
+
 const UNPLACED: readonly Placement[] = [];
+const NO_UNIT = '' as UnitId;
 
 type Blocks = Pick<Extent, 'type' | 'isRefined' | 'keepsGrid'>;
 
@@ -386,7 +409,7 @@ function placeExtents(
   output: OutputRequest,
   index: number,
   taken: readonly TakenExtent[],
-  sha256: Sha256,
+  { sha256, sketch }: PlanRequest,
 ): PlannedOutput {
   const starts = new Map(output.layout.tensors.map((tensor) => [tensor.name, tensor.offset]));
   const placed = taken.map(({ extent, task, of: { tensor, group, columns } }) => {
@@ -401,7 +424,7 @@ function placeExtents(
     return { unit: extent.unit, task, offset, bytes: extent.bytes };
   });
   const { file, layout } = output;
-  const id = outputId(sha256, layout.header, layout.fileBytes, extents);
+  const id = sketch ? new Uint8Array() : outputId(sha256, layout.header, layout.fileBytes, extents);
   return { file, layout, extents: outputExtents(extents), id };
 }
 

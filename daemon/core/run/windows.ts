@@ -11,6 +11,7 @@ import { layerOf } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { layerNumber } from '../models/forward/visits.ts';
 import type { Forward, Weight } from '../models/forward.ts';
+import { listRanges } from '../models/row-groups.ts';
 import { compareRanges, mergeOverlapping, totalBytes } from './byte-ranges.ts';
 
 export interface WindowRange extends SourceRange {
@@ -176,11 +177,3 @@ function listTokenWeights({ embedding }: Forward): Weight[] {
 }
 
 const hasInputs = ({ inputs }: Forward['head']): boolean => inputs.length > 0;
-
-/** Every range of every row group lies within one of these. */
-function listRanges({ source }: ModelTensor): readonly SourceRange[] {
-  if (source.kind !== 'checkpoint') return source.kind === 'gguf' ? source.parts : [];
-  const scales = (source.scales ?? []).flatMap((part) => [part, part.multiplier, part.divisor]);
-  const all = [...source.parts, ...scales, ...(source.scaling?.factors ?? [])];
-  return all.filter((range) => range !== undefined);
-}

@@ -2,7 +2,7 @@
 
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Model } from '../../core/models/family.ts';
-import { cutRowGroups } from '../../core/models/row-groups.ts';
+import { listRanges } from '../../core/models/row-groups.ts';
 import type { Source } from '../../ports/index.ts';
 import type { Progress } from '../shared/progress.ts';
 
@@ -45,11 +45,7 @@ export async function digestFiles(
 
 /** The files with a wanted tensor. */
 export function wantedFiles(model: Model, all: readonly SourceFile[]): SourceFile[] {
-  const wanted = new Set(
-    model.tensors.flatMap((tensor) =>
-      cutRowGroups(tensor).flatMap(({ ranges }) => ranges.map(({ file }) => file)),
-    ),
-  );
+  const wanted = new Set(model.tensors.flatMap(listRanges).map(({ file }) => file));
   return all.filter(({ file }) => wanted.has(file));
 }
 

@@ -16,10 +16,9 @@ import {
 } from '../../../proto/requests/requests.ts';
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { excerptChunks } from '../../core/calibration/excerpts.ts';
-import { uncut } from '../../core/models/row-groups.ts';
+import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
-import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import { isTextOnly, withEncoders } from '../inputs/open-encoders.ts';
 import { estimate, planExpected } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
@@ -31,6 +30,8 @@ import { withSession } from './session.ts';
 
 const DEFAULT_TEXT = { default: true, recognize: true } as const;
 const UNTIMED = { seconds: undefined };
+// A run takes about this long to tokenize the default text. Its other times depend only on the number of chunks.
+const TOKENIZING_MS = 500;
 
 /** @throws FaultError if the source cannot be read or quantized */
 export async function choose(
@@ -72,20 +73,15 @@ export async function choose(
       });
       if (best === undefined) return complete(report);
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);
-      const readText = once(() => openCalibration(calibration, described.model, ports, drain));
-      // Each command would read the headers and the text again, and `plan` counts that too.
+      const checkTokenizer = once(async () => vocabularyOf(described.model));
+      // Each command would read the headers again, and `plan` counts that too.
       const headersMs = ports.clock.now() - session.startMs;
-      const measureText = once(async () => {
-        const startMs = ports.clock.now();
-        await readText();
-        return ports.clock.now() - startMs;
-      });
-      const time = async (request: QuantizeRequest, chunks: number | undefined) => {
+      const time = async (request: QuantizeRequest, chunks: number) => {
         if (skipsTimes) return await select(request).then(() => UNTIMED);
-        const readingMs = headersMs + (request.calibration ? await measureText() : 0);
-        const begunMs = ports.clock.now() - readingMs;
-        const text = request.calibration && firstChunks(await readText(), chunks);
-        const run = await openRun(session, await select(request), { text });
+        if (request.calibration) await checkTokenizer();
+        const begunMs = ports.clock.now() - headersMs - (request.calibration ? TOKENIZING_MS : 0);
+        const assumedChunks = request.calibration && chunks;
+        const run = await openRun(session, await select(request), { assumedChunks });
         return { seconds: await estimateSeconds(run, begunMs) };
       };
       const timeType = async (type: ChosenType): Promise<ChosenType> => {
@@ -117,15 +113,9 @@ export async function choose(
   });
 }
 
-/** A time depends only on the number of chunks, so the text is read once for all commands. */
-function firstChunks(text: OpenedCalibration, count: number | undefined): OpenedCalibration {
-  const chunks = text.calibration.chunks.slice(0, count);
-  return { ...text, calibration: { ...text.calibration, chunks } };
-}
-
 /** As a plan estimates it, but with one task for each tensor: the largest models would have a million. */
 async function estimateSeconds(run: Run, begunMs: number): Promise<number | undefined> {
-  const planned = await planExpected(run, { cut: uncut });
+  const planned = await planExpected(run, { sketch: 'tensors' });
   return (await estimate(run, planned, begunMs)).seconds ?? undefined;
 }
 

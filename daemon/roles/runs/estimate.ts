@@ -43,15 +43,16 @@ import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
-import { benchmarkMatmul, multipliedWeights, syntheticWeight } from '../shared/benchmark-matmul.ts';
 import {
-  type BusyClock,
-  benchmarkHashing,
-  benchmarkTypes,
-  type Timings,
-} from '../shared/benchmark-types.ts';
+  benchmarkMatmul,
+  describeMatmul,
+  multipliedWeights,
+  syntheticWeight,
+} from '../shared/benchmark-matmul.ts';
+import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, LOCAL_PEER, localOffer, offerOf } from '../shared/offers.ts';
 import { doneEvent } from '../shared/progress.ts';
+import { recallSpeed, type Speeds } from '../shared/speed-cache.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { filesOf, workersDownload } from './disk-space.ts';
 import { residentPart, stageMemory } from './imatrix/memory-use.ts';
@@ -74,7 +75,7 @@ export async function reportPlan(run: Run, command?: QuantizeRequest): Promise<v
   if (text !== undefined) reportCalibration(text, report);
   const outputs = layOut(run, guessTypes(run), spec.importance);
   const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
-  const plan = await inTurns(planning(request), ports.clock);
+  const plan = await inTurns(planning({ ...request, sketch: 'tasks' }), ports.clock);
   const gpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
   const preview = previewRun(described, outputs, gpu, command);
   report({ ...planEvent(run, { outputs, plan }), preview });
@@ -99,7 +100,7 @@ export async function planExpected(run: Run, options?: Partial<PlanRequest>): Pr
   const { spec, ports } = run;
   const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
   const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
-  const steps = planning({ ...request, ...options, channels: undefined });
+  const steps = planning({ ...request, sketch: 'tasks', ...options, channels: undefined });
   return { outputs, plan: await inTurns(steps, ports.clock) };
 }
 
@@ -192,18 +193,17 @@ function withHead(estimate: RunEstimate, head: LaterOutput): RunEstimate {
 
 /**
  * @param passes those that are still to run
- * @returns with the wall time of the benchmarks, divided by their CPU time
+ * @returns with the wall time of the probe, divided by its CPU time
  */
 export async function benchmarkRun(
   run: Run,
   planned: OutputsPlan,
   passes: Passes,
-  timings?: Timings,
 ): Promise<{ request: EstimateRequest; crowding: number }> {
-  const { clock, spentSeconds } = run.ports;
-  const [startMs, spent] = [clock.now(), spentSeconds().process];
-  const request = await estimateRequest(run, planned, passes, timings);
-  const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
+  const { request, crowding } = await run.ports.speeds.use(async (speeds) => ({
+    request: await estimateRequest(run, planned, passes, speeds),
+    crowding: speeds.probe.crowding,
+  }));
   // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
   const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
   const quota = Math.min(1, offered / request.costs.speed);
@@ -219,21 +219,21 @@ async function estimateRequest(
   run: Run,
   planned: OutputsPlan,
   { calibration, search, score }: Passes,
-  timings: Timings | undefined,
+  speeds: Speeds,
 ): Promise<EstimateRequest> {
   const [{ ports }, { plan }] = [run, planned];
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
-  const costs = await benchmarkTypes(plan, kernels, clock, { timings, drain: run.drain });
-  const measuring = calibration && (await timePass(run, plan, calibration));
-  const scoring = score && (await timePass(run, plan, score));
+  const costs = await benchmarkTypes(plan, kernels, clock, { speeds, drain: run.drain });
+  const measuring = calibration && (await timePass(run, plan, calibration, speeds));
+  const scoring = score && (await timePass(run, plan, score, speeds));
   const searching = search && {
-    pass: await timePass(run, plan, search),
+    pass: await timePass(run, plan, search, speeds),
     passes: search.tokens / (search.chunks * search.model.positions),
     skipped: search.skipped,
   };
   const hashing = {
-    bytesPerSecond: await benchmarkHashing(kernels, clock),
+    bytesPerSecond: await recallSpeed(speeds, 'hash', () => benchmarkHashing(kernels, clock)),
     threads: kernels.info.threads,
     files: hashedFiles(await listUnhashed(run), plan),
   };
@@ -365,6 +365,7 @@ async function timePass(
   { described, source, strategy, ports }: Run,
   { fileDigests }: Plan,
   { forward, model, layers, chunks, replicas }: PassSpec,
+  speeds: Speeds,
 ): Promise<MeasuringWork> {
   const tensors = new Map(described.whole.tensors.map((tensor) => [tensor.name, tensor]));
   const locate = (weight: Weight): PlacedWeight => {
@@ -377,15 +378,18 @@ async function timePass(
     };
   };
   const speed = await ports.multiplicationsPerSecond();
-  const timedSpeed =
-    (await matmulSpeed(forward, locate, ports)) ?? (await syntheticSpeed(forward, ports));
+  const seconds = await speeds.cpuSeconds(describeMatmul(forward), async () => {
+    const timedSpeed =
+      (await matmulSpeed(forward, locate, ports)) ?? (await syntheticSpeed(forward, ports));
+    return timedSpeed && 1 / timedSpeed;
+  });
   const inMemory = residentPart(model, strategy.disk.pagesSums);
   return {
     layers,
     mayCut: (boundary) => model.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
     multiplicationsPerSecond: estimatePassSpeed(
-      timedSpeed ?? LAYER_SHARE * speed,
+      seconds === undefined ? LAYER_SHARE * speed : 1 / seconds,
       ports.kernels.info.threads,
       forward,
     ),

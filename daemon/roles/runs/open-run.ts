@@ -50,15 +50,15 @@ interface ReleaseParts {
 }
 
 interface RunOptions extends ReleaseParts {
-  /** The calibration, if it has been read already. */
-  readonly text?: OpenedCalibration | undefined;
+  /** Set if the run is only estimated: its calibration is then not read, and counts as this many chunks. */
+  readonly assumedChunks?: number | undefined;
 }
 
 /** Writes no output. @throws FaultError if the model or a given file does not allow the request */
 export async function openRun(
   session: Session,
   { described, model, outputs, destination }: Selection,
-  { text: knownText, ...release }: RunOptions = {},
+  { assumedChunks, ...release }: RunOptions = {},
 ): Promise<Run> {
   const { source, homes, ports, drain, startMs } = session;
   const { request } = outputs;
@@ -73,10 +73,11 @@ export async function openRun(
       : source;
   // A measurement includes the layers that the outputs leave out.
   const text =
-    calibration &&
-    (knownText ?? (await openCalibration(calibration, described.whole, ports, drain)));
+    calibration && assumedChunks === undefined
+      ? await openCalibration(calibration, described.whole, ports, drain)
+      : undefined;
   const importance = await expectImportance(request, text, described, ports);
-  const calibrationChunks = text?.calibration.chunks.length ?? 0;
+  const calibrationChunks = text?.calibration.chunks.length ?? assumedChunks ?? 0;
   const inputs = { source: model, outputs, importance, destination, calibrationChunks };
   const spec = await inTurns(resolveRun(inputs), ports.clock);
   const { quarantine, ...opened } = await openWindows({

@@ -30,6 +30,7 @@ import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
+import type { SpeedCache } from '../shared/speed-cache.ts';
 import type { Watched } from '../shared/watch.ts';
 
 /** Receives the events of a run, and can end it. */
@@ -74,6 +75,7 @@ export interface RunPorts
   readonly clock: Clock;
   /** Seconds that processors have given to the threads of the kernels, and to the whole process. */
   readonly spentSeconds: () => { readonly kernels: number; readonly process: number };
+  readonly speeds: Pick<SpeedCache, 'use'>;
   readonly sha256: Sha256;
   readonly startDigest: () => RunningDigest;
   /** The self-test digests of this program. */

@@ -27,6 +27,16 @@ const DENSE_INTEGER_SHARE = 0.85;
 // A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 16 * 1024 * 1024;
 
+/** Names everything that the result of `benchmarkMatmul` depends on, so that models of one shape share it. */
+export function describeMatmul({ layers }: Forward): string {
+  const { tensor: _, ...weight } = findTimedWeight(layers) ?? { tensor: undefined };
+  return `matmul ${JSON.stringify([weight, layers[0]?.precision, isDense({ layers })])}`;
+}
+
+function findTimedWeight(layers: readonly Layer[]): Weight | undefined {
+  return layers.map(largestMatmul).find((found) => found !== undefined);
+}
+
 /** Times the largest matrix of the first layer, or its first rows. Undefined if it is too large and cannot be cut. */
 export async function benchmarkMatmul(
   { layers }: Forward,
@@ -34,7 +44,7 @@ export async function benchmarkMatmul(
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number | undefined> {
-  const weight = layers.map(largestMatmul).find((found) => found !== undefined);
+  const weight = findTimedWeight(layers);
   const placed = weight && firstRows(locate(weight));
   if (placed === undefined) return undefined;
   const matmul = {

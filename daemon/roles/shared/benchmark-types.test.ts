@@ -7,7 +7,14 @@ import { expect, test } from 'vitest';
 import { blockTypes } from '../../core/gguf/block-types.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Kernels, QuantizeJob } from '../../ports/index.ts';
-import { type BusyClock, benchmarkHashing, benchmarkTypes, timed } from './benchmark-types.ts';
+import {
+  type BusyClock,
+  benchmarkHashing,
+  benchmarkTypes,
+  probeMachine,
+  timed,
+} from './benchmark-types.ts';
+import { SpeedCache } from './speed-cache.ts';
 
 const READING_MS = 2;
 const makingMs: Readonly<Record<number, number>> = {
@@ -66,9 +73,45 @@ const plan = {
   ],
 } as never as Plan;
 
+/** Each call is a new daemon with these files. */
+function benchmark(
+  { kernels, clock }: ReturnType<typeof machine>,
+  files = new Map<string, Uint8Array>(),
+) {
+  const cache = new SpeedCache({
+    files: {
+      read: async (name) => files.get(name),
+      write: async (name, bytes = new Uint8Array()) => void files.set(name, bytes),
+    },
+    describeMachine: () => 'test',
+    probe: () => probeMachine(kernels, clock, clock.cpuSeconds),
+    date: () => new Date(0),
+  });
+  return cache.use((speeds) => benchmarkTypes(plan, kernels, clock, { speeds }));
+}
+
+test.each([1, 30])('the probe finds a load of %i, and the speed without it', async (load) => {
+  const { kernels, clock, jobs } = machine(load);
+  const { seconds, crowding } = await probeMachine(kernels, clock, clock.cpuSeconds);
+  expect(crowding).toBeCloseTo(load, 6);
+  expect(seconds * (jobs[0]?.rows ?? 0) * (jobs[0]?.columns ?? 0) * 1000).toBeCloseTo(8, 6);
+});
+
+test('the next daemon runs only the probe, and has the same costs', async () => {
+  const [first, next, probed] = [machine(1), machine(1), machine(1)];
+  const files = new Map<string, Uint8Array>();
+  const measured = await benchmark(first, files);
+  const remembered = await benchmark(next, files);
+  await probeMachine(probed.kernels, probed.clock, probed.clock.cpuSeconds);
+  expect(next.jobs).toHaveLength(probed.jobs.length);
+  const way = { element: 'BF16', type: 'IQ2_XS', isWeighted: false } as const;
+  expect(remembered.making(way)).toBe(measured.making(way));
+  expect(remembered.reading('BF16')).toBe(measured.reading('BF16'));
+});
+
 test.each([1, 30])('times reading once and each type separately, at a load of %i', async (load) => {
   const { kernels, clock, jobs } = machine(load);
-  const { speed, reading, making } = await benchmarkTypes(plan, kernels, clock);
+  const { speed, reading, making } = await benchmark({ kernels, clock, jobs });
   const elements = (jobs[0]?.rows ?? 0) * (jobs[0]?.columns ?? 0);
   const ms = (seconds: number): number => seconds * elements * 1000;
   expect(ms(reading('BF16'))).toBeCloseTo(READING_MS, 6);

@@ -10,6 +10,7 @@
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type Making, makingsOf, type QuantizeCosts } from '../../core/estimate/request.ts';
+import { sum } from '../../core/estimate/times.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
 import { isReadable } from '../../core/models/from-gguf/gguf-source.ts';
@@ -17,6 +18,7 @@ import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports/index.ts';
 import { syntheticSource } from './benchmark-speed.ts';
 import { runFaults } from './faults.ts';
+import type { Probe, Speeds } from './speed-cache.ts';
 
 const ROWS = 64;
 const COLUMNS = 1024;
@@ -28,6 +30,8 @@ const ITERATIONS_MIN = 3;
 const ITERATIONS_MAX = 32;
 // Slow types and busy machines take longer, and get fewer iterations: there may be many types.
 const ITERATIONS_MS = 80;
+// The probe computes for this long. It waits longer on a busy machine, which shows the load more exactly.
+const PROBE_MS = { computing: 40, waiting: 400 };
 // The type of the speed that machines offer: see Hello.bytesPerSecond.
 const OFFER_BYTES = 2;
 const OFFER_TYPE: BlockTypeName = 'Q4_K';
@@ -59,18 +63,35 @@ const keyOf = ({ element, type, isWeighted, moments }: Making): string =>
 const NARROW = { rows: 256, columns: 256 };
 const WIDE = { rows: 256, columns: 2048 };
 
-/** The results of earlier benchmarks, which are not repeated. */
-export type Timings = Map<string, number>;
+/** @param processSeconds the CPU time of the whole process */
+export async function probeMachine(
+  kernels: Kernels,
+  clock: BusyClock,
+  processSeconds: () => number,
+): Promise<Probe> {
+  const timeRound = await new Timer(kernels, clock).prepare('BF16', [OFFER_TYPE], false);
+  const [startMs, startSeconds] = [clock.now(), processSeconds()];
+  const rounds: number[] = [];
+  const isShort = (): boolean =>
+    sum(rounds) < PROBE_MS.computing && clock.now() - startMs < PROBE_MS.waiting;
+  while (rounds.length < ITERATIONS_MIN || isShort()) rounds.push(await timeRound());
+  return {
+    seconds: Math.min(...rounds) / 1000 / (ELEMENTS * kernels.info.threads),
+    crowding: (clock.now() - startMs) / 1000 / (processSeconds() - startSeconds),
+  };
+}
 
-/** Takes a few milliseconds for each pair of types in the plan. */
+/** Takes a few milliseconds for each pair of types in the plan that `speeds` does not remember. */
 export async function benchmarkTypes(
   plan: Plan,
   kernels: Kernels,
   clock: BusyClock,
-  { timings = new Map(), drain }: { readonly timings?: Timings; readonly drain?: AbortSignal } = {},
+  { speeds, drain }: { readonly speeds: Speeds; readonly drain?: AbortSignal },
 ): Promise<QuantizeCosts> {
-  const timer = new Timer(kernels, clock, timings);
-  const speed = OFFER_BYTES / (await timer.secondsOf('BF16', [OFFER_TYPE], false));
+  const timer = new Timer(kernels, clock);
+  const secondsOf: Timer['secondsOf'] = (...job) =>
+    speeds.cpuSeconds(`quantize ${JSON.stringify(job)}`, () => timer.secondsOf(...job));
+  const speed = OFFER_BYTES / speeds.probe.seconds;
   const reading = new Map<BlockTypeName, number>();
   const making = new Map<string, number>();
   let momentSeconds: number | undefined;
@@ -78,12 +99,12 @@ export async function benchmarkTypes(
     // Validating a queued run cancels its dry run after the plan; free the threads for the others.
     if (drain?.aborted) throw new FaultError(runFaults.interrupted);
     const { element, type, isWeighted } = way;
-    const read = reading.get(element) ?? (await readingSeconds(timer, element));
+    const read = reading.get(element) ?? (await readingSeconds(secondsOf, element));
     reading.set(element, read);
     const refined = way.moments === undefined ? undefined : NARROW;
-    const seconds = await timer.secondsOf(element, [type], isWeighted, refined);
+    const seconds = await secondsOf(element, [type], isWeighted, refined);
     if (refined !== undefined && momentSeconds === undefined) {
-      const wide = await timer.secondsOf(element, [type], isWeighted, WIDE);
+      const wide = await secondsOf(element, [type], isWeighted, WIDE);
       momentSeconds = Math.max(0, wide - seconds) / (WIDE.columns - NARROW.columns);
     }
     making.set(key, Math.max(0, seconds - read));
@@ -102,11 +123,14 @@ export async function benchmarkTypes(
 const LIGHT_TYPES = ['Q8_0', 'Q4_0'] as const;
 
 /** The seconds that two types share if they are made of the same numbers. */
-async function readingSeconds(timer: Timer, element: BlockTypeName): Promise<number> {
+async function readingSeconds(
+  secondsOf: Timer['secondsOf'],
+  element: BlockTypeName,
+): Promise<number> {
   const [one, other] = LIGHT_TYPES;
-  const first = await timer.secondsOf(element, [one], false);
-  const second = await timer.secondsOf(element, [other], false);
-  const saved = first + second - (await timer.secondsOf(element, LIGHT_TYPES, false));
+  const first = await secondsOf(element, [one], false);
+  const second = await secondsOf(element, [other], false);
+  const saved = first + second - (await secondsOf(element, LIGHT_TYPES, false));
   return Math.max(0, Math.min(first, second, saved));
 }
 
@@ -119,11 +143,9 @@ function waysOf({ tasks }: Plan): Map<string, Making> {
 class Timer {
   readonly #kernels: Kernels;
   readonly #clock: BusyClock;
-  readonly #timings: Timings;
   readonly #sources = new Map<BlockTypeName, Uint8Array>();
 
-  constructor(kernels: Kernels, clock: BusyClock, timings: Timings) {
-    this.#timings = timings;
+  constructor(kernels: Kernels, clock: BusyClock) {
     this.#kernels = kernels;
     this.#clock = clock;
   }
@@ -138,11 +160,26 @@ class Timer {
     const able = types.map((type) => this.#quantizer(type));
     // A copy, or a type without a kernel, takes next to no time.
     if (types.includes(element) || able.includes(undefined) || !isReadable(element)) return 0;
-    const key = JSON.stringify([element, types, isWeighted, refined]);
-    const known = this.#timings.get(key);
-    if (known !== undefined) return known;
-    const needsWeights = able.some((quantizer) => quantizer?.plain !== true);
+    const timeRound = await this.prepare(element, types, isWeighted, refined);
+    const startMs = this.#clock.now();
+    let leastMs = Number.POSITIVE_INFINITY;
+    for (let iteration = 0; iteration < ITERATIONS_MAX; iteration++) {
+      if (iteration >= ITERATIONS_MIN && this.#clock.now() - startMs > ITERATIONS_MS) break;
+      leastMs = Math.min(leastMs, await timeRound());
+    }
     const { rows, columns } = refined ?? USUAL;
+    return leastMs / 1000 / (rows * columns * this.#kernels.info.threads);
+  }
+
+  /** @returns a function that runs one job on each thread, and returns its milliseconds */
+  async prepare(
+    element: BlockTypeName,
+    types: readonly BlockTypeName[],
+    isWeighted: boolean,
+    refined?: Shape,
+  ): Promise<() => Promise<number>> {
+    const needsWeights = types.some((type) => this.#quantizer(type)?.plain !== true);
+    const { columns } = refined ?? USUAL;
     const weights = isWeighted || needsWeights ? new Float32Array(columns).fill(1) : undefined;
     const source = await this.#sourceOf(element);
     const { threads } = this.#kernels.info;
@@ -154,18 +191,8 @@ class Timer {
         into: new Uint8Array(target.into.length),
       })),
     }));
-    const startMs = this.#clock.now();
-    let leastMs = Number.POSITIVE_INFINITY;
-    for (let iteration = 0; iteration < ITERATIONS_MAX; iteration++) {
-      if (iteration >= ITERATIONS_MIN && this.#clock.now() - startMs > ITERATIONS_MS) break;
-      const iterationMs = await timed(this.#clock, threads, () =>
-        Promise.all(jobs.map((job) => this.#kernels.quantize(job))),
-      );
-      leastMs = Math.min(leastMs, iterationMs);
-    }
-    const seconds = leastMs / 1000 / (rows * columns * threads);
-    this.#timings.set(key, seconds);
-    return seconds;
+    const runAll = () => Promise.all(jobs.map((job) => this.#kernels.quantize(job)));
+    return () => timed(this.#clock, threads, runAll);
   }
 
   #quantizer(type: BlockTypeName): KernelInfo['quantizers'][number] | undefined {

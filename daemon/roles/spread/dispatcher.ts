@@ -20,7 +20,6 @@ import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { Waiters } from '../../util/waiters.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
-import type { Timings } from '../shared/benchmark-types.ts';
 import { every } from '../shared/interval.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { checkGuestResult } from './accept-result.ts';
@@ -57,8 +56,6 @@ export class Dispatcher {
   #users = 0;
   readonly #asks = new WeakMap<Machine, Map<SpreadJob, AbortController>>();
   readonly #rests = new WeakMap<Machine, { readonly untilMs: number; readonly ms: number }>();
-  /** Paces hold for later runs only if all estimates rest on the same benchmarks. */
-  readonly #timings: Timings = new Map();
   readonly #paces = new Paces();
   readonly #idle = new Waiters();
   readonly #planning = new Mutex();
@@ -84,13 +81,10 @@ export class Dispatcher {
   }
 
   /** Runs are planned one at a time, so the first ones start while the others are planned. */
-  inTurn<Result>(
-    plan: (timings: Timings) => Promise<Result>,
-    signal: AbortSignal,
-  ): Promise<Result> {
+  inTurn<Result>(plan: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
     return this.#planning.run(() => {
       signal.throwIfAborted();
-      return plan(this.#timings);
+      return plan();
     });
   }
 

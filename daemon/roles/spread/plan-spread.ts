@@ -40,7 +40,6 @@ import { benchmarkRun, planExpected } from '../runs/estimate.ts';
 import { inRunOrder } from '../runs/forecast.ts';
 import type { Run } from '../runs/open-run.ts';
 import { findExisting } from '../runs/output-records.ts';
-import type { Timings } from '../shared/benchmark-types.ts';
 import { withQuantize } from './open-quantize.ts';
 
 export interface SpreadPlan {
@@ -74,7 +73,6 @@ const RETRIED_BYTES_MAX = 64 * 1024 * 1024;
 export async function planSpread(
   request: SpreadRequest,
   ports: ReleasePorts,
-  timings: Timings,
   drain: AbortSignal,
 ): Promise<SpreadPlan | Unspread> {
   const why = whyOnlyHere(request);
@@ -92,7 +90,6 @@ export async function planSpread(
           readState: (id) => readReleaseState(release, id, ports),
         },
         ports,
-        timings,
       ),
     );
   }
@@ -101,7 +98,7 @@ export async function planSpread(
   return await withQuantize(command, { ...context, ports: alone }, (run) => {
     const stateFile = modelStateFile(run.described.name);
     const readState = (id: RunId) => readModelState(run, stateFile, id);
-    return planOpened({ run, request: command, stateFile, readState }, ports, timings);
+    return planOpened({ run, request: command, stateFile, readState }, ports);
   });
 }
 
@@ -117,7 +114,6 @@ interface OpenRequest {
 async function planOpened(
   { run, request, stateFile, readState }: OpenRequest,
   ports: ReleasePorts,
-  timings: Timings,
 ): Promise<SpreadPlan | Unspread> {
   const { spec, source, text } = run;
   const { remote, named: file, merged } = source;
@@ -152,7 +148,7 @@ async function planOpened(
     outDir: spec.outDir,
     source: pinnedSource(assign.origin, file),
     texts: new Map(texts.map(({ sha256 }, at) => [sha256, given[at]?.path ?? ''])),
-    work: await estimateWork(run, timings),
+    work: await estimateWork(run),
     guests: await offerToGuests(run, assign, texts.length > 0),
   };
 }
@@ -214,10 +210,10 @@ function parseState(bytes: Uint8Array): SpreadState | undefined {
 }
 
 /** The estimate of `quantd plan` for this machine alone, without its present load. */
-async function estimateWork(run: Run, timings: Timings): Promise<SoloWork> {
+async function estimateWork(run: Run): Promise<SoloWork> {
   const { spec, described, strategy, ports } = run;
   const { outputs, plan } = await planExpected(run);
-  const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes, timings);
+  const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes);
   const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
   const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);

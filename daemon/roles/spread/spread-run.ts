@@ -62,10 +62,7 @@ export async function spreadRun(request: SpreadRequest, context: SpreadContext):
     }, drain);
   };
   try {
-    const plan = await dispatcher.inTurn(
-      (timings) => planSpread(request, ports, timings, drain),
-      drain,
-    );
+    const plan = await dispatcher.inTurn(() => planSpread(request, ports, drain), drain);
     if (plan.kind === 'ordinary') return await runHere(plan.why);
     const hasEnded = await dispatcher.withMachines((machines) =>
       new SpreadRun(request, plan, machines, context).run(),

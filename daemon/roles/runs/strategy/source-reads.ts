@@ -30,10 +30,19 @@ export async function withSourceReads(
   if (isCached || strategy.stream !== undefined || peers.length > 1) return estimate;
   const counts = { ...countReads(spec, strategy), fingerprint: Number(hashing.files.length > 0) };
   const isOnDisk = estimate.downloadBytes === 0;
-  return withDiskReads(estimate, counts, isOnDisk ? await timeDisk(run, files) : undefined);
+  return withDiskReads(estimate, counts, isOnDisk ? await diskSpeed(run, files) : undefined);
 }
 
-/** Returns the speed of the slowest of a few random reads, since the others may have come from the page cache. */
+/** The speed is remembered for a source, since the id of a disk may pass to the next one that is plugged in. */
+async function diskSpeed(run: ReadInputs, files: readonly SourceFile[]): Promise<number> {
+  const key = `read ${run.spec.request.source}`;
+  const seconds = await run.ports.speeds.use((speeds) =>
+    speeds.diskSeconds(key, () => timeDisk(run, files)),
+  );
+  return Math.round(1 / seconds);
+}
+
+/** Returns the seconds per byte of the slowest of a few random reads, since the others may have come from the page cache. */
 async function timeDisk({ source, ports, drain }: ReadInputs, files: readonly SourceFile[]) {
   const largest = files.toSorted((a, b) => b.bytes - a.bytes);
   // The first touch of a buffer would count as the disk's time.
@@ -47,5 +56,5 @@ async function timeDisk({ source, ports, drain }: ReadInputs, files: readonly So
     await findWeightSource(source).read(file, offset, buffer, drain);
     slowestMs = Math.max(slowestMs, ports.clock.now() - startMs);
   }
-  return Math.round((1000 * buffer.length) / slowestMs);
+  return slowestMs / 1000 / buffer.length;
 }
