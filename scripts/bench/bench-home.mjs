@@ -3,6 +3,7 @@
 //     [--clusters=2,4,8,wifi,slow,uneven]
 //     --program=DIR  another checkout, set up      --source=DIR  replaces the model of each case
 //     --keep=DIR     saves events and logs         --quota=1.6   the real cores that a cluster may use
+//     --skip-alone   leaves out the single machine, and with it the speed-up
 // QUANTD_ISA=avx2 holds all machines to that instruction set, with which they compute longer for the same bytes.
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -25,6 +26,7 @@ const { values: given } = parseArgs({
     source: { type: 'string' },
     quota: { type: 'string', default: '1.6' },
     keep: { type: 'string' },
+    'skip-alone': { type: 'boolean', default: false },
   },
 });
 const { smoke, keep } = given;
@@ -301,7 +303,8 @@ function printSummary(names, sources) {
     const alone = own.find(({ cluster }) => cluster === BASELINE);
     for (const result of own) {
       const pair = (key, width) =>
-        result[key].toFixed(1).padStart(width) + (alone[key] / result[key]).toFixed(2).padStart(10);
+        result[key].toFixed(1).padStart(width) +
+        (alone ? (alone[key] / result[key]).toFixed(2) : '').padStart(10);
       const figures = `${pair('seconds', 8)}${pair('predicted', 13)}  ${result.digest ?? 'FAILED'}`;
       console.log(`${name.padEnd(16)}${result.cluster.padEnd(8)}${figures}`);
     }
@@ -317,7 +320,8 @@ function chosen(list, known) {
   return [...new Set(list.split(','))];
 }
 
-const clusterNames = chosen(`${given.clusters ?? (smoke ? '2' : '4')},${BASELINE}`, clusters);
+const asked = given.clusters ?? (smoke ? '2' : '4');
+const clusterNames = chosen(given['skip-alone'] ? asked : `${asked},${BASELINE}`, clusters);
 const caseNames = chosen(given.cases, cases);
 const why = whyNoMachines();
 if (why !== undefined) {
