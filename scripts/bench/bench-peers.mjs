@@ -16,6 +16,7 @@ import { setup } from '../setup.mjs';
 import {
   eventsOf,
   hasLlama,
+  letSourceSettle,
   NICENESS,
   quantizeInLlama,
   runQuantd,
@@ -127,6 +128,7 @@ function printRow(job, theirSteps, ours) {
   console.log(`| ${job} | ${cells.join(' | ')} |`);
 }
 
+await letSourceSettle();
 // Converting also hashes the source, and leaves both files in the page cache.
 const converted = await runQuantd(
   ['convert', source, '--type', 'BF16', '--name', 'model', '--out', bf16, '--solo'],

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { root } from '../load.mjs';
 
@@ -100,11 +101,15 @@ export function copyWithKernels(addon) {
   return copy;
 }
 
+/** quantd does not remember the digest of a file that is younger than 2 s. */
+export const letSourceSettle = () => sleep(2100);
+
 /** Returns the digest cache of a data directory in `work` that has read the source. @param {string} source @param {string} work */
 export async function hashSource(source, work) {
   const [data, out] = [join(work, 'hashed'), join(work, 'hashed-out')];
   const digests = join(data, 'source-digests.json');
   if (!existsSync(digests)) {
+    await letSourceSettle();
     await runQuantd(['quantize', source, '--type', 'Q4_0', '--name', 'model', '--out', out], data);
     rmSync(out, { recursive: true });
   }

@@ -21,13 +21,10 @@ import {
 } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { load, root } from '../load.mjs';
 import { runQuantd } from './bench-programs.mjs';
 
 export const SMOL = 'HuggingFaceTB/SmolLM2-1.7B-Instruct';
-// quantd does not remember the digest of a file that is younger than 2 s.
-const SETTLE_MS = 2100;
 // An odd number: the rows of a tensor, which are of even length, do not repeat in step with it.
 const DRAWN_WEIGHTS = 8_388_593;
 // The spread of the matrices of published models is 0.01 to 0.05.
@@ -51,7 +48,6 @@ export async function downloadModel(repository) {
     await writeFile(join(path, 'download'), response.body);
     renameSync(join(path, 'download'), join(path, file));
   }
-  if (missing.length > 0) await sleep(SETTLE_MS);
   return path;
 }
 
