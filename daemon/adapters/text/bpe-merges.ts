@@ -1,24 +1,17 @@
 /**
- * Applies BPE merges to one word, with Hugging Face's library.
+ * Applies BPE merges to one word.
  *
  *   tokens + merges ──▶ openMerger ──▶ merge(word) ──▶ ids
  *
  * Results are cached by word.
  */
 
-import { Tokenizer } from '@huggingface/tokenizers';
-import { FaultError } from '../../../proto/fault.ts';
-import { textFaults } from './text-faults.ts';
+import { byteTokens, cacheByWord, joinPairs, type Merge } from './join-pairs.ts';
 
-// Such a run takes a few hundred milliseconds, in which the daemon does nothing else.
-export const RUN_CHARACTERS_MAX = 65_536;
-// A longer word is unlikely to come again. A full cache takes about ten megabytes.
-const CACHED_CHARACTERS_MAX = 64;
-const CACHED_WORDS_MAX = 100_000;
 // Tokens or merges that are entered between two pauses, in a few milliseconds.
 const ENTRIES_AT_A_TIME = 8192;
 
-export type Merge = (word: string) => readonly number[];
+const BYTE_NAMES = nameBytes();
 
 interface MergerOptions {
   readonly tokens: readonly string[];
@@ -30,70 +23,51 @@ interface MergerOptions {
 }
 
 /** @returns a function that throws FaultError QD-8431 if a word is too long */
-export function* openMerger(options: MergerOptions): Generator<void, Merge> {
-  const merge = yield* openPairMerger(options);
-  const cache = new Map<string, readonly number[]>();
-  return (word) => {
-    refuseLongRun(word);
-    if (word.length > CACHED_CHARACTERS_MAX) return merge(word);
-    const known = cache.get(word);
-    if (known !== undefined) return known;
-    const ids = merge(word);
-    if (cache.size >= CACHED_WORDS_MAX) cache.clear();
-    cache.set(word, ids);
-    return ids;
+export function* openMerger({
+  tokens,
+  merges,
+  of,
+  wholeWords,
+}: MergerOptions): Generator<void, Merge> {
+  const ids = yield* indexing(tokens);
+  const ranks = yield* indexing(merges);
+  const scoreOf = (left: string, right: string): number | undefined => {
+    const rank = ranks.get(`${left} ${right}`);
+    return rank === undefined ? undefined : -rank;
   };
+  // A character without a token becomes the tokens of its bytes. A byte without a token is dropped.
+  const idsOf = (part: string): number | number[] =>
+    ids.get(part) ??
+    (of === 'bytes' ? [] : byteTokens(part).flatMap((name) => ids.get(name) ?? []));
+  return cacheByWord((word) => {
+    const symbols =
+      of === 'bytes' ? Array.from(Buffer.from(word), (byte) => BYTE_NAMES[byte] ?? '') : [...word];
+    const whole = wholeWords ? ids.get(symbols.join('')) : undefined;
+    return whole === undefined ? joinPairs(symbols, scoreOf).flatMap(idsOf) : [whole];
+  });
 }
 
-/** @throws FaultError QD-8431 */
-export function refuseLongRun(run: string, most = RUN_CHARACTERS_MAX): void {
-  if (run.length <= most) return;
-  const why = `it starts with ${JSON.stringify(run.slice(0, 20))} and has ${run.length} characters, but the limit is ${most}`;
-  throw new FaultError(textFaults.longRun, { why });
+/** The position of each text. It yields now and then, since a large vocabulary takes long. */
+function* indexing(texts: readonly string[]): Generator<void, Map<string, number>> {
+  const positions = new Map<string, number>();
+  for (const [position, text] of texts.entries()) {
+    positions.set(text, position);
+    if (position % ENTRIES_AT_A_TIME === 0) yield;
+  }
+  return positions;
+}
+
+/** GPT-2's names: a visible Latin-1 character stands for itself, and the other bytes count up from U+0100. */
+function nameBytes(): string[] {
+  let unused = 0x100;
+  return Array.from({ length: 256 }, (_, byte) => {
+    const character = String.fromCharCode(byte);
+    return /[!-~\xa1-\xac\xae-\xff]/.test(character) ? character : String.fromCharCode(unused++);
+  });
 }
 
 /** The two parts of a merge, which its first space divides, unless that is the first character. */
 export function mergeParts(merge: string): readonly [string, string] {
   const at = merge.indexOf(' ', 1);
   return [merge.slice(0, at), merge.slice(at + 1)];
-}
-
-/** Merges pairs and does nothing else: no normalization, pre-tokenization or added tokens. */
-function* openPairMerger(options: MergerOptions): Generator<void, Merge> {
-  const { tokens, merges, of, wholeWords } = options;
-  const model = {
-    type: 'BPE',
-    vocab: {},
-    merges: [],
-    // Characters without a token become the tokens of their bytes.
-    byte_fallback: of === 'characters',
-    fuse_unk: false,
-    ignore_merges: wholeWords,
-    unk_token: null,
-  };
-  const bytes = { type: 'ByteLevel', add_prefix_space: false, use_regex: false };
-  const around = {
-    added_tokens: [],
-    normalizer: null,
-    pre_tokenizer: of === 'bytes' ? bytes : null,
-    post_processor: null,
-    decoder: null,
-  };
-  const tokenizer = new Tokenizer({ model, ...around }, {});
-  // The constructor would fill these tables in one go, which takes seconds for a large vocabulary.
-  const bpe: Record<'tokens_to_ids' | 'bpe_ranks', Map<string, number>> = tokenizer.model;
-  for (const [id, token] of tokens.entries()) {
-    bpe.tokens_to_ids.set(token, id);
-    if (id % ENTRIES_AT_A_TIME === 0) yield;
-  }
-  for (const [rank, merge] of merges.entries()) {
-    bpe.bpe_ranks.set(JSON.stringify(mergeParts(merge)), rank);
-    if (rank % ENTRIES_AT_A_TIME === 0) yield;
-  }
-  return (text) => {
-    const { ids }: { readonly ids: readonly number[] } = tokenizer.encode(text, {
-      add_special_tokens: false,
-    });
-    return ids;
-  };
 }

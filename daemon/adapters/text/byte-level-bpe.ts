@@ -4,7 +4,7 @@
  *   text ──▶ pre-tokenizers.ts ──▶ words ──▶ merged bytes ──▶ ids
  */
 
-import { type Merge, RUN_CHARACTERS_MAX, refuseLongRun } from './bpe-merges.ts';
+import { type Merge, RUN_CHARACTERS_MAX, refuseLongRun } from './join-pairs.ts';
 import { type PreTokenizer, splitPoints } from './pre-tokenizers.ts';
 import { SplitPoints } from './split-points.ts';
 import type { Words } from './words.ts';

@@ -3,8 +3,7 @@
  *
  *   TextVocabulary ──▶ openTextTokenizer ──▶ encode(text) ──▶ ids
  *
- * Hugging Face's library merges; the rest is done here, because it
- * differs from llama.cpp. docs/internals/tokenization.md has the rules. Read next:
+ * docs/internals/tokenization.md has the rules. Read next:
  * byte-level-bpe.ts and sentencepiece.ts for the text between special tokens.
  */
 
@@ -12,8 +11,9 @@ import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { TextTokenizer, TextVocabulary } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
-import { type Merge, openMerger } from './bpe-merges.ts';
+import { openMerger } from './bpe-merges.ts';
 import { ByteLevelBpe } from './byte-level-bpe.ts';
+import type { Merge } from './join-pairs.ts';
 import { preTokenizers } from './pre-tokenizers.ts';
 import { SentencePiece } from './sentencepiece.ts';
 import { SplitPoints } from './split-points.ts';
