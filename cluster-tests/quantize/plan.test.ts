@@ -6,10 +6,11 @@
  * @module-tag long
  */
 
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
+import { encodeSpeeds, parseSpeeds, SPEEDS_FILE } from '../../proto/formats/speeds.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { startCoordinator, untilConnected } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
@@ -59,6 +60,29 @@ test('planned sizes match the actual file sizes', async () => {
   expect(faults).toEqual([]);
   expect(seconds).toBeGreaterThan(0);
   expect(peers).toMatchObject([{ isLocal: true, share: 1, fetchBytes: 0 }]);
+});
+
+test('the next daemon plans and runs with the remembered benchmarks', async () => {
+  const data = at('remembering');
+  // A run with this many tokens estimates its time left.
+  const measured = ['--calibration', 'default', '--chunks', '16', '--solo'];
+  const args = [SOURCE, '--type', 'Q4_K_M', ...measured, '--out', at('timed'), '--json'];
+  const planQuantizing = async (): Promise<number> => {
+    const { stages } = estimateOf(await mustRunQuantd(['plan', ...args], { data }));
+    return stages.find(({ stage }) => stage === 'quantize')?.seconds ?? Number.NaN;
+  };
+  const first = await planQuantizing();
+  // Now the processor seems to have been a million times as fast, while the benchmarks took the same time.
+  const file = join(data, SPEEDS_FILE);
+  const edited = encodeSpeeds(
+    [...parseSpeeds(readFileSync(file))].map(([key, timing]) => {
+      return [key, { ...timing, probeSeconds: (timing.probeSeconds ?? 1) / 1e6 }];
+    }),
+  );
+  writeFileSync(file, edited);
+  expect(await planQuantizing()).toBeGreaterThan(1000 * first);
+  await mustRunQuantd(['quantize', ...args, '--yes'], { data });
+  expect(readFileSync(file, 'utf8')).toBe(new TextDecoder().decode(edited));
 });
 
 test('plans a model that has an integer tensor', async () => {

@@ -133,6 +133,20 @@ function joined(pieces: Iterable<{ offset: number; bytes: number }>): number[][]
   return ranges;
 }
 
+test('a sketch has the tasks and offsets of the plan, and no ids', () => {
+  const sizesOf = ({ tasks, outputs, sourceBytes }: Plan) => ({
+    tasks: tasks.map(({ group, memoryBytes }) => ({ group, memoryBytes })),
+    outputs: outputs.map(({ extents }) => extents.map(({ unit, ...place }) => place)),
+    sourceBytes,
+  });
+  const types = ['Q4_K', 'Q8_0'] as const;
+  const [plan, sketch] = [planOf(types), planOf(types, 'aa', { sketch: 'tasks' })];
+  expect(sizesOf(sketch)).toEqual(sizesOf(plan));
+  expect(sketch.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit)).join('')).toBe('');
+  const coarse = planOf(types, 'aa', { sketch: 'tensors' });
+  expect([coarse.tasks.length, coarse.sourceBytes]).toEqual([2, plan.sourceBytes]);
+});
+
 test('the extents of an output fill its tensors without gap or overlap', () => {
   const plan = planOf(['Q4_K', 'Q8_0']);
   for (const output of plan.outputs) {
