@@ -44,9 +44,13 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
 function renderOffload({ outputs }: EventOf<'plan'>): string[] {
   const placed = outputs.flatMap(({ ftype, offload }) => (offload ? { ftype, offload } : []));
   if (placed[0] === undefined) return [];
+  const hasSeveralCards = new Set(placed.map(({ offload }) => offload.vramBytes)).size > 1;
   // All parts of a split output have the same figures.
   const lines = new Set(
-    placed.map(({ ftype, offload }) => `gpu      ${ftype}: about ${splitText(offload)}`),
+    placed.map(({ ftype, offload }) => {
+      const card = hasSeveralCards ? ` on the card with ${bytesText(offload.vramBytes)}` : '';
+      return `gpu      ${ftype}${card}: about ${splitText(offload)}`;
+    }),
   );
   return [...lines, ...renderReserves(placed[0].offload)];
 }

@@ -11,6 +11,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { outputOptionsOf } from '../../cli/library/options.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import { writeSparseModel } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 const MODEL = 'fixtures/published/qwen3-moe';
@@ -85,6 +86,21 @@ test('the --best file for a GPU fits in its VRAM, and its recipe rebuilds it', a
   await quantize('again', '--recipe', recipe);
   const rebuilt = readFileSync(join(scratch.path, 'again', basename(advice.path)));
   expect(rebuilt.equals(readFileSync(advice.path))).toBe(true);
+});
+
+test('with several cards, the plan places each file on its own', async () => {
+  const model = join(scratch.path, 'gemma');
+  await writeSparseModel('gemma-4-26B-A4B-it', model, 'marked weights');
+  const { stdout } = await runQuantd(['plan', model, '--vram', '16GB,24GB']);
+  const lines = stdout.matchAll(
+    /^gpu .* on the card with ([\d.]+) GiB: about ([\d.]+) GiB of VRAM/gm,
+  );
+  const placed = [...lines].map(([, card, used]) => ({ card: Number(card), used: Number(used) }));
+  expect(placed.map(({ card }) => card)).toEqual([16, 24]);
+  for (const { card, used } of placed) {
+    expect(used).toBeLessThan(card);
+    expect(used).toBeGreaterThan(card - 3);
+  }
 });
 
 test('the library reads vram as the command line does', () => {

@@ -78,6 +78,8 @@ export interface MemorySplit {
 
 /** Where llama.cpp's `--fit` puts weights, caches and compute buffers, and what is reserved beside them. */
 export interface Offload extends MemorySplit {
+  /** The size of the card. */
+  readonly vramBytes: number;
   /** Whether some layers or experts are in RAM. */
   readonly isSplit: boolean;
   /** VRAM for the driver and the desktop. */

@@ -87,6 +87,7 @@ export function placeFile(model: Sized, types: TensorTypes, memory: GpuMemory): 
   const offload = {
     gpuBytes: sumBytes(onCard) + buffer.gpuBytes + encoderBytes,
     cpuBytes: sumBytes(inRam) + tableBytes + buffer.cpuBytes,
+    vramBytes: memory.vramBytes,
     isSplit,
     driverBytes: DRIVER_BYTES,
     marginBytes: MARGIN_BYTES,

@@ -140,10 +140,12 @@ export function planEvent(
   const { model, name, called } = described;
   const { kernels, offer } = ports;
   const elements = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);
-  const gpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
+  const firstGpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
   const memoryOf = (output: OutputPlan) => {
     if (isCompanion(output.file, name)) return {};
     const file = sizedFile(...outputs.filter((part) => part.name === output.name));
+    const target = spec.expected.search?.targets.find(({ name }) => name === output.name);
+    const gpu = target?.gpu ?? firstGpu;
     return {
       fitsGb: fitsGb(model, file),
       offload: gpu && placeFile(model, file.types, gpu).offload,
