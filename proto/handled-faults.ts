@@ -75,5 +75,6 @@ export const handledFaults = {
     exit: exitCodes.usage,
     what: 'no run with this number is active',
     hint: 'list them with quantd runs',
+    remedies: [step('reload this page')],
   },
 } as const satisfies Record<string, FaultKind>;

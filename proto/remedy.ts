@@ -48,6 +48,18 @@ export const remedies = {
   addMachine: step('add a machine with more memory and disk space'),
   quickFile: step('make the quick file, or choose another size'),
   connection: step('check the connection to the hub'),
+  convertElsewhere: step("convert the model with llama.cpp's converter, and use that GGUF"),
+  /** For a fault that only the options of a terminal's command can cause. */
+  options: {
+    kind: 'command',
+    purpose: 'this run needs other options; to see which, run this in a terminal',
+    line: 'quantd runs',
+  },
+  report: {
+    kind: 'command',
+    purpose: 'to report this, write a bug report',
+    line: 'quantd bugreport',
+  },
 } as const satisfies Record<string, Remedy>;
 
 /**

@@ -95,7 +95,11 @@ async function checkPlan(ollama: Ollama, planned: PlannedModels, view: ImportVie
   }
   if (hasMtp && !hasJinja(version) && FAILS_WITH_MTP.includes(architecture)) {
     const why = `Ollama ${version} does not load ${architecture} with MTP layers`;
-    throw new FaultError(importFaults.unsupported, { why, hint: MTP_HINT });
+    throw new FaultError(importFaults.unsupported, {
+      why,
+      hint: MTP_HINT,
+      remedies: [step('upgrade to Ollama 0.30 or newer')],
+    });
   }
   if (hasForcedFormat(architecture)) {
     view.note(
@@ -275,8 +279,12 @@ async function load(
   }
   const why = `Ollama ${version} runs this model only without its mmproj`;
   if (mmproj?.isRequired) {
-    const hint = 'check that it belongs to this model, upgrade Ollama, or pass --no-mmproj';
-    throw new FaultError(importFaults.unsupported, { file: mmproj.path, why, hint });
+    throw new FaultError(importFaults.unsupported, {
+      file: mmproj.path,
+      why,
+      hint: 'check that it belongs to this model, upgrade Ollama, or pass --no-mmproj',
+      remedies: [step('upgrade Ollama')],
+    });
   }
   view.note(`${why}, so it takes text only. For images, upgrade Ollama and use --overwrite`);
   return weights;

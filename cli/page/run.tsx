@@ -58,6 +58,7 @@ export function Run({ run, own, from, isRestarting, onDismiss, children }: RunPr
   const amount = leftText(run);
   const isInterrupted = isRestarting && mood === 'still';
   const reason = isInterrupted ? 'the run continues in a moment' : reasonText(run);
+  const startsWithName = !isInterrupted && run.limit?.kind === 'pause';
   const summary = isInterrupted ? 'restarting quantd' : headline(run);
   return (
     <section id={`run-${run.run}`} class={`run ${mood}`} aria-labelledby="run" tabIndex={-1}>
@@ -72,7 +73,7 @@ export function Run({ run, own, from, isRestarting, onDismiss, children }: RunPr
           <p class="headline">{capitalize(summary)}</p>
           {amount && <progress value={total - left} max={total} aria-labelledby="left" />}
           {amount && <p id="left">{capitalize(amount)}</p>}
-          {reason && <p class="quiet">{toSentence(reason)}</p>}
+          {reason && <p class="quiet">{startsWithName ? `${reason}.` : toSentence(reason)}</p>}
           {own && mood === 'going' && (
             <p class="quiet">You can close this page: the run continues.</p>
           )}

@@ -13,6 +13,7 @@ import { pipeline } from 'node:stream';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { findDaemon } from '../../cli/client/daemon.ts';
+import { Deferred } from '../../daemon/util/deferred.ts';
 import { launcher } from '../support/built.ts';
 import { endDaemons, openPorts, startDaemon } from '../support/cluster.ts';
 import { type Host, makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
@@ -96,12 +97,32 @@ test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNo
     });
     await page.getByRole('listitem', { name: 'laptop' }).waitFor();
 
+    // A run that waits looks as one does that the restart has paused. The page learns of its end from `setup`.
+    for (const machine of [['laptop'], []]) await runOn(desk, data, 'pause', ...machine);
+    await runOn(
+      desk,
+      data,
+      'quantize',
+      CHECKPOINT,
+      '--type=Q8_0',
+      `--out=${scratch.path}`,
+      '--detach',
+    );
+    const hasLooked = new Deferred<void>();
+    await page.route('**/setup', (route) => hasLooked.promise.then(() => route.continue()));
     await press(page, 'Close the port');
+    await page.locator('.headline', { hasText: 'Restarting quantd' }).waitFor();
+    await look(page, 'restarting');
+    hasLooked.resolve();
     await page.getByRole('listitem', { name: 'laptop' }).waitFor({ state: 'detached' });
     expect(await listLanPorts()).toEqual([]);
 
     await sees(page, 'Machines that have joined are still members');
+    await press(page, 'Show or remove them');
+    await sees(page, 'This opens a port on your home network.');
     await look(page, 'port-closed');
+    await press(page, 'Cancel run 1');
+    await page.locator('.headline', { hasText: 'Cancelled' }).waitFor();
     await runOn(desk, data, 'revoke', 'laptop');
     await page.reload();
     await page.getByRole('heading', { name: 'Machines' }).waitFor();

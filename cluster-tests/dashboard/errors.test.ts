@@ -10,9 +10,11 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { isForTerminal } from '../../cli/page/shared/sentences.ts';
 import { defects } from '../../proto/defects.ts';
 import { admitNotices, defect } from '../../proto/events/notices.ts';
 import { FaultError, type FaultKind, type FaultMessage } from '../../proto/fault.ts';
+import { remedies } from '../../proto/remedy.ts';
 import { root } from '../support/built.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip } from '../support/privileges.ts';
@@ -33,15 +35,21 @@ const isKind = (value: unknown): value is FaultKind =>
   value instanceof Object && 'code' in value && 'what' in value && 'hint' in value;
 
 /** The exported kinds. The few that a file keeps to itself are read from its text. */
-async function listKinds(): Promise<FaultKind[]> {
+async function listKinds(folders = ['cli', 'daemon', 'proto']): Promise<FaultKind[]> {
   const search = ['-rlF', '--include=*.ts', '--exclude=*.test.ts', "code: 'QD-"];
-  const files = execFileSync('grep', [...search, 'cli', 'daemon', 'proto'], { cwd: root });
+  const files = execFileSync('grep', [...search, ...folders], { cwd: root });
   const kinds = new Map<string, FaultKind>();
   for (const path of String(files).trim().split('\n')) {
-    const written = /code: '(QD-\d+)',[\s\S]*?what:[^'"`]+.(.*)[\s\S]*?hint:\s*(.*)/g;
+    const written = /code: '(QD-\d+)',[\s\S]*?what:[^'"`]+.(.*)[\s\S]*?hint:\s*(.*)\s*(.*)/g;
     const text = readFileSync(join(root, path), 'utf8');
-    for (const [, code = '', what = '', hint = ''] of text.matchAll(written))
-      kinds.set(code, { code: code as FaultKind['code'], exit: 3, what, hint });
+    for (const [, code = '', what = '', hint = '', more = ''] of text.matchAll(written))
+      kinds.set(code, {
+        code: code as FaultKind['code'],
+        exit: 3,
+        what,
+        hint,
+        remedies: more.includes('remedies:') ? [remedies.retry] : undefined,
+      });
     const exported = Object.values<unknown>(await import(join(root, path)));
     for (const kind of exported.flatMap((value) => [value, ...Object.values(value ?? {})]))
       if (isKind(kind)) kinds.set(kind.code, kind);
@@ -57,6 +65,19 @@ function refuse(kind: (typeof defects)[keyof typeof defects]): FaultMessage {
   }
   return expect.unreachable();
 }
+
+test('the errors of choose, quantize and import have remedies if their hint is for a terminal', async () => {
+  const within = (parent: string, names: string) =>
+    names.split(' ').map((name) => `daemon/${parent}/${name}`);
+  const kinds = await listKinds([
+    'cli/import',
+    ...within('core', 'calibration checkpoint estimate importance lora mix models plan recipe'),
+    ...within('roles', 'inputs lora measure outputs proof queue runs shared windows'),
+    ...within('adapters', 'hub native text'),
+  ]);
+  const without = kinds.filter(({ hint, remedies }) => isForTerminal(hint) && !remedies);
+  expect(without.map(({ code }) => code)).toEqual([]);
+});
 
 describe.skipIf(requireOrSkip('errors in a browser', whyNoBrowser))('the page', () => {
   const makeDesk = useDesks();

@@ -5,10 +5,11 @@
  * @module-tag long
  */
 
-import { mkdirSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { describe, expect, test } from 'vitest';
+import { withExpertCache } from '../../proto/reports/expert-cache.ts';
 import { root } from '../support/built.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
@@ -25,6 +26,11 @@ describe.skipIf(requireOrSkip('the form in a browser', whyNoBrowser))('the form'
     await enter(page, 'Model', OPEN_MODEL);
     await enter(page, 'RAM', '24');
     await page.locator('.types label', { hasText: 'Q4_K_M' }).click();
+    // The error grows upwards, so a line without zigzags only descends. It leaves out some points of this model.
+    const line = (await page.locator('.size-chart polyline').getAttribute('points')) ?? '';
+    const depths = line.split(' ').map((point) => Number(point.split(',')[1]));
+    expect(depths).toEqual(depths.toSorted((a, b) => a - b));
+    expect(depths.length).toBeLessThan(await page.locator('.size-chart .point').count());
     await page.getByRole('radio', { name: 'Quick file' }).check();
     await field('Context').selectOption('131072');
     await sees(page, 'The model was not trained for such a long context.');
@@ -52,6 +58,15 @@ describe.skipIf(requireOrSkip('the form in a browser', whyNoBrowser))('the form'
     await enter(page, 'RAM', '24');
     await press(page, 'Start the quick file');
     expect(await readLine(page, 'Run it with llama.cpp')).toContain('-c 2048');
+    // Only a model that exceeds a real card gets a command with the expert cache.
+    await page.route('**/results', async (route) => {
+      const [result] = await (await route.fetch()).json();
+      const cacheCommand = withExpertCache(result.usage.command, { mebibytes: 4000, ramBytes: 0 });
+      await route.fulfill({ json: [{ ...result, usage: { ...result.usage, cacheCommand } }] });
+    });
+    expect(await readLine(page, 'from llama.cpp v1.0.0 on')).toContain('--moe-cache-mib 4000');
+    await look(page, 'expert-cache');
+    await page.unrouteAll({ behavior: 'wait' });
 
     const next = await desk.open();
     await next.route('**/setup', async (route) => {
@@ -73,6 +88,13 @@ describe.skipIf(requireOrSkip('the form in a browser', whyNoBrowser))('the form'
       .poll(() => readLine(next, 'Run it with llama.cpp'), { timeout: 60_000 })
       .toContain('--mmproj');
     await next.unrouteAll({ behavior: 'wait' });
+
+    const textOnly = join(desk.home, 'text-only');
+    cpSync(join(root, 'fixtures/published/gemma3-vision'), textOnly, { recursive: true });
+    rmSync(join(textOnly, 'preprocessor_config.json'));
+    await enter(next, 'Model', textOnly);
+    await sees(next, 'the file will read only text');
+    await look(next, 'text-only');
   });
 
   test('understands a pasted folder, and makes a new one', async () => {

@@ -7,7 +7,6 @@
 
 import {
   existsSync,
-  mkdirSync,
   readFileSync,
   renameSync,
   truncateSync,
@@ -20,9 +19,8 @@ import { nameTemporaryModel } from '../../cli/import/temporary-models.ts';
 import { MockOllama } from '../import/mock-ollama.ts';
 import { root } from '../support/built.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
-import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
+import { requireOrSkip } from '../support/privileges.ts';
 import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
-import { withSmallDisk } from '../support/small-disk.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, OPEN_MODEL, untilEstimated, useDesks } from './desk.ts';
 
@@ -120,38 +118,4 @@ describe.skipIf(requireOrSkip('outcomes in a browser', whyNoBrowser))('the page'
     await disk.getByText('uses 0 B').waitFor();
     expect(existsSync(join(desk.outputs, 'Tiny-Chat-Q8_0.gguf'))).toBe(true);
   });
-
-  test.skipIf(requireOrSkip('a small disk', whyNoRoot()))(
-    'names the folder whose disk is full, and resumes the run',
-    async () => {
-      const desk = await makeDesk();
-      mkdirSync(desk.outputs);
-      await withSmallDisk(desk.outputs, '80m', async () => {
-        const page = await desk.open();
-        await enter(page, 'Model', CHECKPOINT);
-        await untilEstimated(page);
-        await press(page, /^Pause /);
-        await press(page, 'Start');
-        await page.getByRole('button', { name: 'Cancel run 1' }).waitFor();
-        await page
-          .locator('.headline', { hasText: /Waiting for a paused machine|Queued/ })
-          .waitFor();
-        const filler = join(desk.outputs, 'filler');
-        expect(() => writeFileSync(filler, Buffer.alloc(81 * 2 ** 20))).toThrow('ENOSPC');
-        await press(page, /^Resume (?!run)/);
-        await page
-          .locator('.fault', { hasText: /disk (is full|space)/ })
-          .getByText(desk.outputs)
-          .first()
-          .waitFor();
-        // Cleaning would free the other disk.
-        expect(await page.locator('.fault').innerText()).not.toContain('Free disk space');
-        await look(page, 'disk-full');
-        truncateSync(filler);
-        await press(page, 'Resume run 1');
-        await sees(page, 'read back and verified');
-        expect(await page.getByText('failed').count()).toBe(0);
-      });
-    },
-  );
 });

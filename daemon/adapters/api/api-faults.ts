@@ -78,7 +78,7 @@ export const apiFaults = {
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'this daemon serves one command and is not on a network',
-    hint: 'start one that is: quantd up --lan',
+    hint: 'start one that is: quantd up --lan; or, if you use the dashboard: quantd dashboard --lan',
   },
   unexpected: {
     code: 'QD-7002',

@@ -11,6 +11,7 @@
 import { mkdir, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 import { SourceTouched } from '../../../proto/source-changed.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
@@ -27,6 +28,7 @@ const fragmentStoreFaults = {
     exit: exitCodes.environment,
     what: 'the disk space that this machine offers to others is full',
     hint: 'free some space, or offer more disk: quantd limits --disk 200GiB',
+    remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -79,24 +79,31 @@ export const hubFaults = {
     exit: exitCodes.input,
     what: 'the account has no storage left on the hub',
     hint: 'delete other repositories, publish to a public repository, or see the billing page of the hub; the same command continues',
+    remedies: [
+      step('delete other repositories, or see the billing page of the hub'),
+      remedies.retry,
+    ],
   },
   uploadExpired: {
     code: 'QD-2536',
     exit: exitCodes.network,
     what: 'the upload of a file takes longer than the hub allows',
     hint: 'use a faster connection, or make smaller files: quantd release --split-max-size 5G',
+    remedies: [step('use a faster connection'), remedies.retry],
   },
   branchMoved: {
     code: 'QD-2537',
     exit: exitCodes.mismatch,
     what: 'somebody else has committed to the repository during the upload',
     hint: 'look at that commit, then run the same command again: the large files are not sent twice',
+    remedies: [step('look at that commit'), remedies.retry],
   },
   commitUnknown: {
     code: 'QD-2530',
     exit: exitCodes.network,
     what: 'the hub did not confirm the commit',
     hint: 'run the same command again: it sends only what the repository lacks',
+    remedies: [remedies.retry],
   },
   unreachable: handledFaults.hubUnreachable,
   busy: {
@@ -173,7 +180,7 @@ export const hubFaults = {
     code: 'QD-2519',
     areas: ['disk'],
     exit: exitCodes.environment,
-    what: 'the data directory has no space for the files of the repository',
+    what: 'the disk is full: the data directory has no space for the download',
     hint: 'free some space, or choose another directory with --data; finished downloads are kept',
     remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
   },
@@ -190,6 +197,7 @@ export const hubFaults = {
     exit: exitCodes.mismatch,
     what: 'an output on another machine does not match its checksums',
     hint: 'the disk or memory of that machine is failing; rebuild the output with quantd release --overwrite',
+    remedies: [step('test the disk and the memory of that machine')],
   },
   badProxy: {
     code: 'QD-2525',

@@ -105,6 +105,7 @@ function refusalOfStorage(status: number, reason: string, asked: Asked): Storage
     file: asked.file ?? asked.repository,
     why: `the hub's storage at ${asked.host} returned ${reason}`,
     hint: `${allowHint(asked.host)}; otherwise try the same command again later`,
+    remedies: [step(allowHint(asked.host)), remedies.retry],
   });
   return new StorageRefusal(fault, status, status === 404 || /\bexpired\b/i.test(reason));
 }

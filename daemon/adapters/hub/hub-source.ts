@@ -393,10 +393,14 @@ class HubSource implements Source {
     const kind = error instanceof FaultError ? error.kind : undefined;
     if (damaged === undefined || (kind !== hubFaults.offline && kind !== hubFaults.unreachable))
       return error;
+    const download = `hf download ${this.#repository.repository} ${damaged} --force-download`;
     return new FaultError(kind, {
       file: damaged,
       why: "the copy in the hub's cache on this machine is damaged",
-      hint: `with a connection: hf download ${this.#repository.repository} ${damaged} --force-download`,
+      hint: `with a connection: ${download}`,
+      remedies: [
+        { kind: 'command', purpose: 'to replace it, run this with a connection', line: download },
+      ],
     });
   }
 

@@ -11,6 +11,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { isPublicHub } from '../../../proto/requests/hub-access.ts';
 import { bundledFetch } from './connection/bundled-fetch.ts';
 import { isLoopback } from './connection/hub-proxy.ts';
@@ -94,6 +95,7 @@ export function parseHubUrl(text: string, hasToken: boolean): URL {
     throw new FaultError(hubFaults.badUrl, {
       why: 'the token would be sent without encryption',
       hint: 'use https, or leave the token out: unset HF_TOKEN',
+      remedies: [step('use the https address of the hub, and start quantd again')],
     });
   }
   return url;

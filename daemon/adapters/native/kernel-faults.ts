@@ -1,6 +1,7 @@
 /** Faults of the native kernels on this machine: QD-51xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 export const kernelFaults = {
   addonBroken: {
@@ -9,6 +10,7 @@ export const kernelFaults = {
     exit: exitCodes.environment,
     what: 'the native kernels cannot be loaded',
     hint: 'remove the file: the next command rebuilds them',
+    remedies: [step('delete that file, and start quantd again')],
   },
   isaUnavailable: {
     code: 'QD-5103',
@@ -16,6 +18,7 @@ export const kernelFaults = {
     exit: exitCodes.environment,
     what: 'the requested instruction set is not built, or this CPU lacks it',
     hint: 'unset QUANTD_ISA, or set it to one that this CPU has: avx512, avx2, neon or scalar',
+    remedies: [remedies.options],
   },
   selfTestFailed: {
     code: 'QD-5104',
@@ -23,6 +26,7 @@ export const kernelFaults = {
     exit: exitCodes.environment,
     what: 'a native kernel gives wrong bytes on this machine',
     hint: 'try QUANTD_ISA=scalar; if that helps, please report the CPU and the compiler',
+    remedies: [remedies.report],
   },
   weightNotFinite: {
     code: 'QD-5105',
@@ -35,5 +39,6 @@ export const kernelFaults = {
     exit: exitCodes.input,
     what: 'the weights of a layer cannot be read',
     hint: 'check that the file is complete and can be read, then run the command again',
+    remedies: [step('check that the file is complete and can be read'), remedies.retry],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -1,6 +1,7 @@
 /** Faults of connections, requests and pulls. */
 
 import { exitCodes, inArea } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 export const networkFaults = inArea('cluster', {
   cannotListen: {
@@ -32,6 +33,7 @@ export const networkFaults = inArea('cluster', {
     exit: exitCodes.network,
     what: 'no peer could send all of a piece of data',
     hint: 'run the same command again when the peers are back; `quantd status` shows them',
+    remedies: [step('wait until the other machines are back'), remedies.retry],
   },
   badIdentity: {
     code: 'QD-8125',

@@ -17,11 +17,13 @@ export const textFaults = {
     exit: exitCodes.input,
     what: 'the chat template of the model takes too long',
     hint: handledFaults.badTemplate.hint,
+    remedies: handledFaults.badTemplate.remedies,
   },
   renderedTooLong: {
     code: 'QD-8435',
     exit: exitCodes.input,
     what: 'the chat template of the model produces too much text for one conversation',
     hint: `use shorter conversations, or ${handledFaults.badTemplate.hint}`,
+    remedies: handledFaults.badTemplate.remedies,
   },
 } as const satisfies Record<string, FaultKind>;

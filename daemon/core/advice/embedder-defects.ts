@@ -2,6 +2,7 @@
 
 import { defects } from '../../../proto/defects.ts';
 import { type Defect, defect } from '../../../proto/events/notices.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { classOf } from '../checkpoint/normalize/rewrite.ts';
 import { byKey } from '../gguf/split.ts';
@@ -58,5 +59,6 @@ function findMissingPooling(model: Model, checkpoint: Checkpoint, known: Known):
   if (evidence === undefined) return [];
   const why = `its ${evidence} suggests an embedder, but ${missing}`;
   const hint = `${defects.missingModules.hint}; if it generates text, give it another name with --name`;
-  return [defect(defects.missingModules, { why, hint: evidence === 'name' ? hint : undefined })];
+  const advice = evidence === 'name' && { hint, remedies: [step(defects.missingModules.hint)] };
+  return [defect(defects.missingModules, { why, ...advice })];
 }

@@ -1,6 +1,7 @@
 /** Faults of a calibration: QD-84xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const calibrationFaults = {
   fileMissing: {
@@ -38,24 +39,28 @@ export const calibrationFaults = {
     exit: exitCodes.input,
     what: 'a calibration file has too few tokens',
     hint: 'give a longer text, or shorter chunks with --ctx',
+    remedies: [remedies.options],
   },
   nothingLeft: {
     code: 'QD-8407',
     exit: exitCodes.usage,
     what: '--from-chunk leaves fewer than two chunks',
     hint: 'lower --from-chunk, or give a longer text',
+    remedies: [remedies.options],
   },
   noTemplate: {
     code: 'QD-8408',
     exit: exitCodes.input,
     what: '--chat needs a chat template, and SOURCE has none',
     hint: 'remove --chat: base models are calibrated on plain text',
+    remedies: [remedies.options],
   },
   badMessages: {
     code: 'QD-8409',
     exit: exitCodes.input,
     what: 'a line is not a conversation in a known format',
     hint: 'a sample is {"messages":[{"role":"user","content":"..."}]}; docs/calibration.md lists other formats. With --calibration, --no-chat reads the file as plain text',
+    remedies: [remedies.options],
   },
   noSamples: {
     code: 'QD-8410',
@@ -68,36 +73,42 @@ export const calibrationFaults = {
     exit: exitCodes.input,
     what: 'this version cannot tokenize text for this model',
     hint: 'compute the imatrix with llama-imatrix and pass it with --imatrix',
+    remedies: [remedies.quickFile],
   },
   noText: {
     code: 'QD-8412',
     exit: exitCodes.usage,
     what: 'no calibration text was given, or the default text was combined with others',
     hint: 'give files, --calibration FILE[,FILE...], or --calibration default alone',
+    remedies: [remedies.options],
   },
   twoMatrices: {
     code: 'QD-8413',
     exit: exitCodes.usage,
     what: '--imatrix and --calibration cannot be combined',
     hint: 'remove --imatrix or --calibration',
+    remedies: [remedies.options],
   },
   nothingToMake: {
     code: 'QD-8414',
     exit: exitCodes.usage,
     what: 'neither a calibration text nor an importance matrix is given',
     hint: 'add --calibration FILE or --in-file FILE',
+    remedies: [remedies.options],
   },
   notMeasured: {
     code: 'QD-8415',
     exit: exitCodes.failed,
     what: 'this version cannot compute an importance matrix yet',
     hint: 'compute it with llama-imatrix and pass it with --imatrix',
+    remedies: [remedies.quickFile],
   },
   noDataSet: {
     code: 'QD-8417',
     exit: exitCodes.input,
     what: 'the file looks like a data set, but no texts or conversations were found in it',
     hint: 'correct the file; or, to use it as plain text with all its markup, add --no-chat or rename it to NAME.txt',
+    remedies: [remedies.options],
   },
   badTable: {
     code: 'QD-8416',

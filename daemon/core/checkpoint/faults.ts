@@ -12,18 +12,21 @@ export const checkpointFaults = {
     exit,
     what: 'a safetensors file is too short to hold a header',
     hint: again,
+    remedies: [remedies.download],
   },
   headerLengthWrong: {
     code: 'QD-2102',
     exit,
     what: 'a safetensors file gives an impossible length for its header',
     hint: again,
+    remedies: [remedies.download],
   },
   headerNotJson: {
     code: 'QD-2103',
     exit,
     what: 'the header of a safetensors file is invalid',
     hint: again,
+    remedies: [remedies.download],
   },
   duplicateHeaderKey: {
     code: 'QD-2104',
@@ -42,6 +45,7 @@ export const checkpointFaults = {
     exit,
     what: 'the header of a safetensors file describes a tensor incorrectly',
     hint: again,
+    remedies: [remedies.download],
   },
   tensorFileShorter: {
     code: 'QD-2107',
@@ -55,24 +59,28 @@ export const checkpointFaults = {
     exit,
     what: 'a safetensors file has extra bytes at its end',
     hint: again,
+    remedies: [remedies.download],
   },
   offsetsWrong: {
     code: 'QD-2109',
     exit,
     what: 'the tensors of a safetensors file overlap or leave gaps',
     hint: again,
+    remedies: [remedies.download],
   },
   shapeAndBytesDiffer: {
     code: 'QD-2110',
     exit,
     what: "a tensor's shape does not match its size in bytes",
     hint: again,
+    remedies: [remedies.download],
   },
   dtypeUnknown: {
     code: 'QD-2111',
     exit,
     what: 'a tensor has a dtype that is not part of the safetensors format',
     hint: again,
+    remedies: [remedies.download],
   },
   dtypeUnsupported: {
     code: 'QD-2112',
@@ -91,6 +99,7 @@ export const checkpointFaults = {
     exit,
     what: 'the __metadata__ of a safetensors file is not a map of strings to strings',
     hint: again,
+    remedies: [remedies.download],
   },
   neverArrived: {
     code: 'QD-2115',
@@ -124,12 +133,14 @@ export const checkpointFaults = {
     exit,
     what: 'a file is not valid JSON',
     hint: again,
+    remedies: [remedies.download],
   },
   notObject: {
     code: 'QD-2204',
     exit,
     what: 'a JSON file does not hold an object',
     hint: again,
+    remedies: [remedies.download],
   },
   keyMissing: {
     code: 'QD-2205',
@@ -155,6 +166,7 @@ export const checkpointFaults = {
     exit,
     what: 'a file is not UTF-8 text',
     hint: again,
+    remedies: [remedies.download],
   },
   duplicateKey: {
     code: 'QD-2209',
@@ -282,6 +294,7 @@ export const checkpointFaults = {
     exit,
     what: 'the checkpoint has placeholders in place of weights, as DeepSpeed ZeRO-3 saves them',
     hint: 'gather them where the training was saved: python zero_to_fp32.py . DIR --safe_serialization, and give DIR with the config and tokenizer',
+    remedies: [step('gather the weights with zero_to_fp32.py where the training was saved')],
   },
   ownForm: {
     code: 'QD-2231',
@@ -301,5 +314,6 @@ export const checkpointFaults = {
     exit,
     what: 'a PyTorch file is damaged or incomplete',
     hint: again,
+    remedies: [remedies.download],
   },
 } as const satisfies Record<string, FaultKind>;

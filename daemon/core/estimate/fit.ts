@@ -9,6 +9,7 @@
 import type { Headroom } from '../../../proto/events/estimate.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { exitCodes } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 import { LEASES_BEYOND_THREADS, type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
 import {
@@ -273,6 +274,7 @@ export const estimateFaults = {
     exit: exitCodes.environment,
     what: 'not enough disk space for the outputs',
     hint: 'free some space, choose an --out on another disk, or name fewer types in --type',
+    remedies: [remedies.freeSpace, remedies.folder],
   },
   source: {
     code: 'QD-6402',
@@ -280,6 +282,7 @@ export const estimateFaults = {
     exit: exitCodes.environment,
     what: 'the machines together offer too little disk for the source',
     hint: 'offer more disk: quantd limits --disk 50GiB; or invite another machine: quantd invite',
+    remedies: [remedies.addMachine],
   },
   nobody: {
     code: 'QD-6403',
@@ -287,6 +290,7 @@ export const estimateFaults = {
     exit: exitCodes.environment,
     what: 'no machine has worker threads',
     hint: 'invite one: quantd invite; or compute here too: quantd limits --threads 4',
+    remedies: [remedies.addMachine],
   },
   memory: {
     code: 'QD-6404',
@@ -294,5 +298,6 @@ export const estimateFaults = {
     exit: exitCodes.environment,
     what: 'a machine offers less memory than its part of the run needs',
     hint: 'use the --ram that the plan names, with this command or with quantd up or join on that machine',
+    remedies: [remedies.addMachine],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -153,6 +153,7 @@ export const ggufFaults = {
     exit: input,
     what: 'a metadata value does not fit its type',
     hint: 'look at the value in config.json, tokenizer.json or on the command line',
+    remedies: [step('correct that value in config.json or tokenizer.json')],
   },
   unwritableName: {
     code: 'QD-3203',

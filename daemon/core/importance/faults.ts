@@ -1,6 +1,7 @@
 /** Faults of an importance matrix and its options: QD-43xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 const { input, network, usage } = exitCodes;
 const again = 'recompute it with llama-imatrix, or download it again and compare its SHA-256';
@@ -11,6 +12,7 @@ export const importanceFaults = {
     exit: input,
     what: 'the importance matrix cannot be read',
     hint: 'check the path given with --imatrix',
+    remedies: [remedies.options],
   },
   truncated: {
     code: 'QD-4302',
@@ -95,6 +97,7 @@ export const importanceFaults = {
     exit: input,
     what: 'an entry of the importance matrix does not match the size of its tensor',
     hint: 'use an imatrix computed for this model, or skip the entry: --exclude-weights NAME',
+    remedies: [remedies.options],
   },
   bothFilters: {
     code: 'QD-4316',
@@ -107,6 +110,7 @@ export const importanceFaults = {
     exit: usage,
     what: '--include-weights and --exclude-weights need an importance matrix',
     hint: 'add --imatrix FILE, or leave the option out',
+    remedies: [remedies.options],
   },
   nothingLeft: {
     code: 'QD-4318',
@@ -119,12 +123,14 @@ export const importanceFaults = {
     exit: usage,
     what: '--compat does not know this tool',
     hint: 'write --compat llama-quantize',
+    remedies: [remedies.options],
   },
   pathCutInside: {
     code: 'QD-4320',
     exit: usage,
     what: 'the path of the importance matrix would be cut inside a character',
     hint: 'llama-quantize keeps 127 bytes of it: give a shorter path, or leave --compat out',
+    remedies: [remedies.options],
   },
   sumRefused: {
     code: 'QD-4321',
@@ -143,23 +149,27 @@ export const importanceFaults = {
     exit: network,
     what: 'a peer sent impossible sums for a layer',
     hint: 'a peer is faulty or runs a different version: compare quantd --version on all machines',
+    remedies: [step('install the same version of quantd on all machines, and test their memory')],
   },
   entriesDiffer: {
     code: 'QD-4324',
     exit: input,
     what: 'an entry has different sizes in two importance matrices',
     hint: 'merge only matrices of the same model: leave one --in-file out',
+    remedies: [remedies.options],
   },
   mergedCount: {
     code: 'QD-4325',
     exit: input,
     what: 'the merged importance matrices exceed the largest count of the format',
     hint: 'merge fewer of them: leave one --in-file out',
+    remedies: [remedies.options],
   },
   datTooLarge: {
     code: 'QD-4326',
     exit: input,
     what: 'the importance matrix does not fit into the older .dat format',
     hint: 'write it as GGUF: --format gguf',
+    remedies: [remedies.options],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -35,6 +35,7 @@ export const loraFaults = {
     exit,
     what: 'llama.cpp cannot load this adapter as a file of its own',
     hint: 'merge it instead: quantd convert ADAPTER --type BF16 --out FILE',
+    remedies: [remedies.options],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -7,6 +7,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { CalledModel, GivenMetadata } from '../../../proto/requests/requests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
@@ -263,10 +264,11 @@ export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
 
   const known = [...new Set(knownClasses.map(classStem))].sort().join(', ');
   const lookalike = LOOKALIKES.get(classStem(String(architecture)));
+  const advice = CLASS_HINTS.find(([pattern]) => pattern.test(String(architecture)))?.[1];
   throw new FaultError(modelFaults.unknownArchitecture, {
     file: 'config.json',
     key: 'architectures',
-    hint: CLASS_HINTS.find(([pattern]) => pattern.test(String(architecture)))?.[1],
+    remedies: advice === undefined ? undefined : [step(advice)],
     why:
       typeof architecture === 'string'
         ? `${quoted(architecture)}${lookalike ? ` is ${lookalike}` : ''}; supported: ${known}`

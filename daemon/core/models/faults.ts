@@ -6,6 +6,7 @@
  */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 
 // quantd quantizes GGUFs of any family.
 const convertElsewhere =
@@ -19,6 +20,7 @@ export const modelFaults = {
     exit: exitCodes.input,
     what: 'this version does not support this model architecture',
     hint: convertElsewhere,
+    remedies: [remedies.convertElsewhere],
   },
   missingTensor: {
     code: 'QD-2302',
@@ -31,6 +33,7 @@ export const modelFaults = {
     exit: exitCodes.input,
     what: 'the model has tensors that do not belong to its architecture',
     hint: `if the model needs them, ${convertElsewhere}`,
+    remedies: [remedies.convertElsewhere],
   },
   tensorShape: {
     code: 'QD-2304',
@@ -55,24 +58,28 @@ export const modelFaults = {
     exit: exitCodes.network,
     what: 'another machine sent an invalid description of a model',
     hint: 'run the same version of quantd on all machines; check with quantd peers',
+    remedies: [step('install the same version of quantd on all machines')],
   },
   metadataKey: {
     code: 'QD-2309',
     exit: exitCodes.input,
     what: '--metadata has a key or a kind of value that is not one of `general.*`',
     hint: 'docs/internals/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
+    remedies: [remedies.options],
   },
   noEncoders: {
     code: 'QD-2310',
     exit: exitCodes.input,
     what: 'cannot create this mmproj file',
     hint: "leave it out with --mmproj none, or make it with llama.cpp's convert_hf_to_gguf.py --mmproj",
+    remedies: [remedies.convertElsewhere],
   },
   headAlone: {
     code: 'QD-2311',
     exit: exitCodes.input,
     what: 'an MTP head cannot run without its model, so it cannot be calibrated or scored',
     hint: 'quantize it without --calibration, or give it to the release of its model: --mtp HEAD',
+    remedies: [remedies.quickFile],
   },
   otherHead: {
     code: 'QD-2312',
@@ -93,6 +100,7 @@ export const unimplementedConfig: FaultKind = {
   ...modelFaults.unsupportedConfig,
   what: 'the model uses a feature that this version does not convert',
   hint: `if llama.cpp supports it, ${convertElsewhere}`,
+  remedies: [remedies.convertElsewhere],
 };
 
 export const tokenizerFaults = {
@@ -143,11 +151,13 @@ export const tokenizerFaults = {
     exit: exitCodes.input,
     what: 'tokenizer.json uses a pre-tokenizer that this version does not know',
     hint: "if you know llama.cpp's name for the rule: --override-kv tokenizer.ggml.pre=str:NAME; otherwise convert it with llama.cpp's convert_hf_to_gguf.py and give that GGUF as SOURCE",
+    remedies: [remedies.convertElsewhere],
   },
   sentencePiece: {
     code: 'QD-2409',
     exit: exitCodes.input,
     what: 'the SentencePiece vocabulary is one that llama.cpp cannot use: it has no merges (unigram)',
     hint: convertElsewhere,
+    remedies: [remedies.convertElsewhere],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -35,18 +35,21 @@ export const ggufModelFaults = {
     exit: exitCodes.usage,
     what: 'the model has no such layer to prune',
     hint: 'layers count from 0: --prune-layers 20,21',
+    remedies: [remedies.options],
   },
   conversion: {
     code: 'QD-3306',
     exit: exitCodes.usage,
     what: 'quantd convert needs a checkpoint, and SOURCE is a file',
     hint: 'use: quantd quantize SOURCE.gguf --type F16 --out DIR',
+    remedies: [remedies.options],
   },
   metadata: {
     code: 'QD-3307',
     exit: exitCodes.usage,
     what: '--metadata is for checkpoints: a GGUF keeps its own metadata',
     hint: "set single keys with --override-kv 'general.author=str:…', or afterwards with quantd retouch",
+    remedies: [remedies.options],
   },
   singleExperts: {
     code: 'QD-3308',

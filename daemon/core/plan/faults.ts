@@ -1,6 +1,7 @@
 /** Faults of the outputs that a request wants. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const planFaults = {
   duplicateType: {
@@ -8,24 +9,28 @@ export const planFaults = {
     exit: exitCodes.usage,
     what: 'two outputs would have the same name',
     hint: 'name each type once in --type, or give the outputs of a recipe names of their own',
+    remedies: [remedies.options],
   },
   notPlain: {
     code: 'QD-1102',
     exit: exitCodes.usage,
     what: 'quantd convert cannot write quantized types',
     hint: 'convert to BF16, F16 or F32, or use: quantd quantize SOURCE --type …',
+    remedies: [remedies.options],
   },
   nothingSplit: {
     code: 'QD-1103',
     exit: exitCodes.usage,
     what: '--keep-split needs a split GGUF as SOURCE, not a checkpoint',
     hint: 'remove --keep-split',
+    remedies: [remedies.options],
   },
   badKeyOverride: {
     code: 'QD-4341',
     exit: exitCodes.usage,
     what: 'a metadata override cannot be used',
     hint: 'write for example --override-kv general.license=str:apache-2.0',
+    remedies: [remedies.options],
   },
   structuralKey: {
     code: 'QD-4342',

@@ -21,6 +21,7 @@ export const recipeFaults = {
     exit: exitCodes.usage,
     what: 'a tensor type is not of the form PATTERN=TYPE',
     hint: 'write for example --tensor-type "ffn_down=q8_0"',
+    remedies: [remedies.options],
   },
   badPattern: {
     code: 'QD-4104',
@@ -40,6 +41,7 @@ export const recipeFaults = {
     exit: exitCodes.input,
     what: 'the name of a feed-forward tensor does not name a layer of the model',
     hint: 'give this tensor a type of its own with --tensor-type',
+    remedies: [remedies.options],
   },
   importanceMissing: {
     code: 'QD-4107',

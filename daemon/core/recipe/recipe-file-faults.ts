@@ -1,6 +1,7 @@
 /** Faults of a recipe's content: QD-54xx. faults.ts has those of type names and patterns. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 
 export const recipeFileFaults = {
   unknownKey: {
@@ -56,12 +57,14 @@ export const recipeFileFaults = {
     exit: exitCodes.usage,
     what: 'an option applies to --type, which is not given',
     hint: 'write it into the recipe, or add --type',
+    remedies: [remedies.options],
   },
   nothingAsked: {
     code: 'QD-5412',
     exit: exitCodes.usage,
     what: 'no output type is given',
     hint: 'add --type Q4_K_M, --fits 16GB --best, or --recipe FILE',
+    remedies: [remedies.options],
   },
   calibrationTwice: {
     code: 'QD-5413',
@@ -74,6 +77,7 @@ export const recipeFileFaults = {
     exit: exitCodes.usage,
     what: 'a recipe computes an importance matrix, but no calibration text is given',
     hint: 'add --calibration FILE, or --imatrix FILE for an existing matrix',
+    remedies: [remedies.options],
   },
   fileMissing: {
     code: 'QD-5415',
@@ -92,11 +96,13 @@ export const recipeFileFaults = {
     exit: exitCodes.usage,
     what: 'none of these types can be refined',
     hint: 'remove --refine, or add a type from Q2_K to Q6_K, Q4_0 to Q5_1, IQ3 or IQ4',
+    remedies: [remedies.options],
   },
   gramMissing: {
     code: 'QD-5422',
     exit: exitCodes.usage,
     what: 'refining needs the Gram matrices of the inputs, which an importance matrix does not contain',
     hint: 'remove --imatrix: quantd then computes both on its default text, or on --calibration FILE',
+    remedies: [remedies.options],
   },
 } as const satisfies Record<string, FaultKind>;

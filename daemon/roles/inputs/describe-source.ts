@@ -9,7 +9,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Notice } from '../../../proto/events/notices.ts';
 import { detail, isDefect } from '../../../proto/events/notices.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { type Remedy, step } from '../../../proto/remedy.ts';
+import { type Remedy, remedies, step } from '../../../proto/remedy.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
 import { findKeyDefects } from '../../core/advice/embedder-defects.ts';
@@ -134,7 +134,7 @@ export async function describeSource(
   if (request.base !== undefined && merged === undefined) {
     const hint =
       'leave out --base, or pass the folder that has adapter_config.json and its weights';
-    throw notAnAdapter({ hint });
+    throw notAnAdapter({ hint, remedies: [step('leave the base model empty'), remedies.model] });
   }
   const { whole, layers, notices: ofMtp } = selectLayers(found.model, request);
   const compat = request.kind === 'quantize' ? request.compat : undefined;
@@ -236,23 +236,25 @@ function withConversionHint(
   { remote, merged }: Source,
   { source }: ModelRequest,
 ): unknown {
-  if (!(error instanceof FaultError) || error.detail.hint !== undefined) return error;
+  if (!(error instanceof FaultError) || error.detail.remedies !== undefined) return error;
   const hasOneQueryMatrix =
     error.kind === unimplementedConfig && error.detail.key === 'q_lora_rank';
   if (error.kind !== modelFaults.unknownArchitecture && !hasOneQueryMatrix) return error;
-  if (merged)
-    return new FaultError(error.kind, { ...error.detail, hint: loraFaults.unsupported.hint });
+  if (merged) {
+    const { hint } = loraFaults.unsupported;
+    return new FaultError(error.kind, { ...error.detail, hint, remedies: [remedies.model] });
+  }
   const model = remote?.repository ?? source.replace(/\/[^/]+\.(?:safetensors|bin)$/, '');
   const gguf = shellWord(`${fileStemOf(model.replace(/^.*\//, '')) ?? 'model'}-BF16.gguf`);
   const command = `python convert_hf_to_gguf.py ${remote ? '--remote ' : ''}${shellWord(model)} --outtype bf16 --outfile ${gguf}`;
   const hint =
     'quantize and release work from its GGUF, also with --imatrix FILE from llama-imatrix; calibration, scores, mixes and --refine do not. ' +
     `If llama.cpp supports the model, convert it: ${command}`;
-  const remedies: Remedy[] = [
+  const ways: Remedy[] = [
     step('a quick file can still be made from its BF16 or F16 GGUF: paste the address of one'),
     { kind: 'command', purpose: 'if llama.cpp supports the model, convert it', line: command },
   ];
-  return new FaultError(error.kind, { ...error.detail, hint, remedies });
+  return new FaultError(error.kind, { ...error.detail, hint, remedies: ways });
 }
 
 function hintForHubFile(repository: string, file: string): string {

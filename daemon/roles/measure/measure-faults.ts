@@ -47,6 +47,7 @@ export const measureFaults = {
     exit: exitCodes.failed,
     what: 'a worker keeps sending corrupt data',
     hint: 'remove it from the cluster (quantd revoke NAME) and test its memory',
+    remedies: [step('remove that machine, and test its memory')],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
@@ -78,6 +79,7 @@ const encoderOnly = {
   ...measureFaults.gguf,
   what: 'Q8_0 is the right choice for this embedder or reranker, which quantd does not calibrate',
   hint: 'use --type Q8_0 without --best, --size, --fits, --refine and --calibration; it is small and nearly exact',
+  remedies: [step('make the quick file in Q8_0, which is small and nearly exact')],
 };
 
 const bidirectional = {
@@ -89,6 +91,7 @@ const unapplied = {
   ...measureFaults.gguf,
   what: 'quantd would compute this GGUF differently from llama.cpp, so it cannot calibrate or score it',
   hint: 'use --type without --best, --size, --fits, --refine and --calibration; a type that needs an imatrix can get one from llama-imatrix, with --imatrix FILE',
+  remedies: [remedies.quickFile],
 };
 
 function checkKeys({ unappliedKey }: DescribedSource['whole']): void {

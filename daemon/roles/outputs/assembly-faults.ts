@@ -48,11 +48,13 @@ export const assemblyFaults = {
     exit: exitCodes.network,
     what: 'an output that was left on another machine cannot be fetched',
     hint: 'restart that machine (quantd join) and run the same command; quantd release without --leave fetches the outputs and rebuilds any that are missing',
+    remedies: [step('start quantd on that machine again'), remedies.retry],
   },
   leftOther: {
     code: 'QD-6707',
     exit: exitCodes.mismatch,
     what: 'an output that was left on another machine does not match its checksums',
     hint: 'the disk or memory of that machine is failing; rebuild the output with quantd release --overwrite',
+    remedies: [step('test the disk and the memory of that machine')],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -26,5 +26,6 @@ export const queueFaults = {
     exit: exitCodes.usage,
     what: 'this version cannot resume a run that an earlier version started',
     hint: 'run the command again',
+    remedies: [step('start the run again')],
   },
 } as const satisfies Record<string, FaultKind>;

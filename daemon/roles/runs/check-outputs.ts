@@ -7,6 +7,7 @@
 import { hex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { OutputRecord, TensorInputs } from '../../../proto/formats/output-records.ts';
+import { remedies } from '../../../proto/remedy.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { type GgufFile, parseGguf } from '../../core/gguf/reader.ts';
 import type { ImportanceIndex } from '../../core/importance/entries.ts';
@@ -114,8 +115,10 @@ export async function checkPart(outDir: string, file: string, ports: RunPorts): 
   const there = await ports.peekOutput(outDir, file);
   await there.close();
   if (there.foreignPart === undefined) return;
-  const hint = 'move that file, or choose another --out';
-  throw new FaultError(outputFaults.foreignFile, { file: there.foreignPart, hint });
+  throw new FaultError(outputFaults.foreignFile, {
+    file: there.foreignPart,
+    remedies: [remedies.moveFile, remedies.folder],
+  });
 }
 
 export function isOfOtherVersion(record: OutputRecord | undefined, { command }: RunPorts): boolean {

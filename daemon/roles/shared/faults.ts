@@ -42,6 +42,7 @@ export const runFaults = {
     exit: exitCodes.usage,
     what: 'the argument names a repository or folder, but not a file in it',
     hint: 'name one: quantd inspect org/name/model.gguf',
+    remedies: [remedies.options],
   },
   interrupted: handledFaults.interrupted,
 } as const satisfies Record<string, FaultKind>;

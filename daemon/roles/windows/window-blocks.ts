@@ -8,6 +8,7 @@
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { remedies, step } from '../../../proto/remedy.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -62,6 +63,7 @@ export const blocksLost = {
   exit: exitCodes.environment,
   what: 'some blocks were damaged or lost after their part of the source had been deleted',
   hint: 'check the disks of the outputs; the same command downloads that part again',
+  remedies: [step('check the disks of the outputs'), remedies.retry],
 } as const satisfies FaultKind;
 
 const POLL_MS = 100;

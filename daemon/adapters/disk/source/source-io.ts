@@ -40,6 +40,8 @@ export async function statOf(path: string, file: string, absent: FaultKind): Pro
   } catch (error) {
     const code = codeOf(error);
     const isAbsent = code === 'ENOENT' || code === 'ELOOP' || code === 'ENOTDIR';
+    if (isAbsent && absent === sourceFaults.sourceChanged)
+      throw new FaultError(absent, { file, ...GONE }, { cause: error });
     const kind = isAbsent ? absent : sourceFaults.readFailed;
     throw new FaultError(kind, { file, why: code }, { cause: error });
   }

@@ -6,6 +6,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { UnusableTensor } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
@@ -59,9 +60,15 @@ export function demand(config: ConfigReader, fixed: Readonly<Record<string, Json
   for (const [key, value] of Object.entries(fixed)) {
     if (!config.has(key) || config.values[key] === value) continue;
     const why = `llama.cpp runs the encoder with this set to ${value}`;
-    const hint =
-      'llama.cpp cannot run this encoder: convert only the text model, with --mmproj none';
-    throw new FaultError(modelFaults.unsupportedConfig, { file: config.file, key, why, hint });
+    throw new FaultError(modelFaults.unsupportedConfig, {
+      file: config.file,
+      key,
+      why,
+      hint: 'llama.cpp cannot run this encoder: convert only the text model, with --mmproj none',
+      remedies: [
+        step('use a text-only version of the model, since llama.cpp cannot run this encoder'),
+      ],
+    });
   }
 }
 

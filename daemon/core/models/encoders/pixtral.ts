@@ -1,6 +1,7 @@
 /** Describes Pixtral, the vision encoder of Mistral 3. */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { Described, ModelTensor } from '../family.ts';
@@ -113,7 +114,7 @@ function findBreakToken({ tokenizer }: Checkpoint, vocabulary: number): number {
   if (token === undefined) {
     throw new FaultError(modelFaults.noEncoders, {
       why: `the tokenizer has no token ${BREAK_TOKEN}`,
-      hint: 'copy tokenizer.json from the base model into SOURCE',
+      remedies: [step("copy tokenizer.json from the base model into the model's folder")],
     });
   }
   return new ConfigReader('tokenizer.json', token).integer('id', { min: 0, max: vocabulary - 1 });

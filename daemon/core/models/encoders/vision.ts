@@ -1,6 +1,7 @@
 /** Reads the sizes and writes the keys that all mmproj files with only a vision encoder have. */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
@@ -116,7 +117,7 @@ function colours(processor: ConfigReader, name: string): KeyValue {
   if (!processor.has(name)) {
     throw new FaultError(modelFaults.noEncoders, {
       why: `the model has no preprocessor_config.json with ${name}`,
-      hint: 'copy that file from the base model into SOURCE',
+      remedies: [step("copy that file from the base model into the model's folder")],
     });
   }
   return f32s(

@@ -7,6 +7,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { remedies } from '../../../../proto/remedy.ts';
 import {
   type Checkpoint,
   isSourceDtype,
@@ -118,7 +119,8 @@ function checkForm({ tensors }: Model): void {
   if (hasBiases && scale !== undefined) {
     const what = 'quantd cannot run experts that have both biases and scale tensors';
     const hint = 'measure the file with llama-perplexity or llama-imatrix';
-    throw new FaultError({ ...modelFaults.unknownTensor, what, hint }, { tensor: scale });
+    const kind = { ...modelFaults.unknownTensor, what, hint, remedies: [remedies.quickFile] };
+    throw new FaultError(kind, { tensor: scale });
   }
 }
 

@@ -8,6 +8,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Checkpoint, SentenceModule } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
@@ -99,8 +100,8 @@ function refuseModule({ type }: SentenceModule): never {
 }
 
 function refuseHead(why: string): never {
-  const hint = 'use a BF16 copy of the reranker, with its own tokenizer';
-  throw new FaultError(unimplementedConfig, { why, hint });
+  const remedies = [step('use a BF16 copy of the reranker, with its own tokenizer')];
+  throw new FaultError(unimplementedConfig, { why, remedies });
 }
 
 /** Qwen's own rerankers can be recognized only by name and card. */

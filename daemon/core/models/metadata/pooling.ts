@@ -1,6 +1,7 @@
 /** Reads the Pooling module of sentence-transformers, which turns the vectors of a text's tokens into one. */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import { isModuleConfig, type SentenceModule } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
 import { checkpointFaults } from '../../checkpoint/faults.ts';
@@ -41,6 +42,7 @@ export function readPoolingType(pooling: SentenceModule | undefined): number {
     file: `${pooling?.path}/config.json`,
     why: `llama.cpp cannot pool by ${quoted(mode)}`,
     hint: 'use sentence-transformers; or set "pooling_mode": "mean" in a copy, run llama-server with --pooling none, and pool the vectors of the tokens in your program',
+    remedies: [step('use this model with sentence-transformers')],
   });
 }
 

@@ -10,6 +10,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { tokenizerFaults } from '../faults.ts';
@@ -139,6 +140,7 @@ export function preTokenizerOf(tokenizer: ConfigReader, stated: string | undefin
       key: 'pre_tokenizer',
       why: 'Metaspace does not fit its byte-level vocabulary; transformers 5 overwrites the original when it saves a tokenizer',
       hint: "copy the base model's tokenizer.json into the folder, or name llama.cpp's pre-tokenizer: --override-kv tokenizer.ggml.pre=str:NAME",
+      remedies: [step("copy the base model's tokenizer.json into the folder")],
     });
   }
   throw new FaultError(tokenizerFaults.preTokenizer, {
