@@ -22,9 +22,7 @@ struct Features {
   bool avx512;  // The x86-64-v4 level: F, BW, CD, DQ, VL.
   bool avxvnni;
   bool avx512vnni;
-  bool avx512bf16;
-  bool amx;  // Its tiles and those of bfloat16, and a process that may use them.
-  bool amxint8;
+  bool amxint8;  // With a process that may use the tiles.
   bool sha;
   bool crc;
 };
@@ -55,20 +53,14 @@ Features AskCpu() {
   const bool avx512 = avx2 && Has(saved, 0xE6) && Has(leaf7, level4);
   const bool sha = Has(leaf7, bit_SHA) && Has(leaf1, bit_SSE4_1 | bit_SSSE3);
   constexpr uint32_t kAvxVnni = 1 << 4;
-  constexpr uint32_t kBf16 = 1 << 5;
   const uint32_t subleaf1 = __get_cpuid_count(7, 1, &a, &b, &c, &d) ? a : 0;
-  const bool bf16 = Has(subleaf1, kBf16);
   // XCR0: 17 the shapes of tiles, 18 the tiles.
-  constexpr uint32_t kAmx = 1 << 22 | 1 << 24;
-  const bool amx = avx512 && bf16 && Has(leaf7d, kAmx) && Has(saved, 0x60000) && os::RequestAmx();
-  constexpr uint32_t kAmxInt8 = 1 << 25;
+  constexpr uint32_t kAmxInt8 = 1 << 24 | 1 << 25;
   return {.avx2 = avx2,
           .avx512 = avx512,
           .avxvnni = avx2 && Has(subleaf1, kAvxVnni),
           .avx512vnni = avx512 && Has(leaf7c, bit_AVX512VNNI),
-          .avx512bf16 = avx512 && bf16,
-          .amx = amx,
-          .amxint8 = amx && Has(leaf7d, kAmxInt8),
+          .amxint8 = avx512 && Has(leaf7d, kAmxInt8) && Has(saved, 0x60000) && os::RequestAmx(),
           .sha = sha,
           .crc = Has(leaf1, bit_SSE4_2)};
 }
@@ -195,7 +187,6 @@ bool CpuRuns(const char* set) {
 #if defined(__x86_64__)
   return (is("avx2") && Cpu().avx2) || (is("avx512") && Cpu().avx512) ||
          (is("avxvnni") && Cpu().avxvnni) || (is("avx512vnni") && Cpu().avx512vnni) ||
-         (is("avx512bf16") && Cpu().avx512bf16) || (is("amx") && Cpu().amx) ||
          (is("amxint8") && Cpu().amxint8);
 #else
   return is("neon") || (is("neondot") && Cpu().dot_product) || (is("neoni8mm") && Cpu().i8mm);

@@ -1,3 +1,3 @@
 import type { SelfTests } from '../proto/self-tests.ts';
 
-export function readSelfTests(directory?: string): SelfTests;
+export function readSelfTests(): SelfTests;

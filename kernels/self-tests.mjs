@@ -1,7 +1,7 @@
 // Self-tests: a digest for each block type and each operation of the forward pass.
 //   *-hashes.inc, which hash belongs to whom ──▶ readSelfTests ──▶ SelfTests (proto/self-tests.ts)
 import { createHash } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 // An entry names what it tests first and ends with its hash.
@@ -18,19 +18,16 @@ function digestsOf(entries) {
   );
 }
 
-/** @param directory where the hashes lie that the kernels must give before they are used */
-export function readSelfTests(directory = fileURLToPath(new URL('.', import.meta.url))) {
+export function readSelfTests() {
+  const directory = fileURLToPath(new URL('.', import.meta.url));
   const read = (file) => {
     const text = readFileSync(`${directory}/${file}-hashes.inc`, 'utf8');
     const entries = [...text.matchAll(ENTRY)].map(([, name, hash]) => [name, hash]);
     if (entries.length !== text.match(/\{/g)?.length) throw new Error(`${file} has another form`);
     return entries;
   };
-  const products = read('products').map(([type, hash]) => [`product ${type}`, hash]);
-  // The kernels of earlier releases have no integer matmul.
-  const integer = existsSync(`${directory}/integer-hashes.inc`) ? read('integer') : [];
   return {
     types: digestsOf([...read('self-test'), ...read('self-test-float')]),
-    operations: digestsOf([...read('forward'), ...products, ...integer]),
+    operations: digestsOf([...read('forward'), ...read('integer')]),
   };
 }

@@ -26,10 +26,9 @@ const kernelSources = [
 /** The forward and backward passes are also compiled once per instruction set. */
 const forwardSources = [
   ...within('forward', ['row-ops', 'activations', 'attention', 'linear-attention', 'decode']),
+  ...within('forward', ['matmul', 'forward-table']),
   'backward/backward-ops',
 ];
-/** The bfloat16 extensions compile only these again. */
-const matmulSources = within('forward', ['matmul', 'forward-table']);
 /** The integer extensions compile only these again. */
 const integerSources = ['forward/integer/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
@@ -54,7 +53,6 @@ const commonSources = [
   ...within('forward', [
     'forward-dispatch',
     'forward-self-test',
-    'matmul-self-test',
     'integer-self-test',
     'fixed-point',
   ]),
@@ -139,18 +137,6 @@ const architectures = {
         needs: 'avx512',
         flags: [...avx512Flags, '-mavx512vnni'],
         macros: [...avx512Macros, '__AVX512VNNI__'],
-      },
-      avx512bf16: {
-        only: matmulSources,
-        needs: 'avx512',
-        flags: [...avx512Flags, '-mavx512bf16'],
-        macros: [...avx512Macros, '__AVX512BF16__'],
-      },
-      amx: {
-        only: matmulSources,
-        needs: 'avx512',
-        flags: [...avx512Flags, '-mavx512bf16', '-mamx-tile', '-mamx-bf16'],
-        macros: [...avx512Macros, '__AVX512BF16__', '__AMX_TILE__', '__AMX_BF16__'],
       },
       amxint8: {
         only: integerSources,
@@ -371,9 +357,7 @@ export function planObjects({ system, architecture, sets, parts, sanitize, fuzz 
   // With both sanitizers clang takes over a minute for the widest tiles; the narrower ones, of the same
   // source, keep both.
   const unchecked = (source, set) =>
-    sanitize && source === 'forward/matmul' && (set.startsWith('avx512') || set === 'amx')
-      ? ['-fno-sanitize=undefined']
-      : [];
+    sanitize && source === 'forward/matmul' && set === 'avx512' ? ['-fno-sanitize=undefined'] : [];
   const compiledFor = (set) => (source) => ({
     name: `${path.basename(source)}-${set}`,
     source,
@@ -384,7 +368,7 @@ export function planObjects({ system, architecture, sets, parts, sanitize, fuzz 
       ...((!sanitize && tunings[`${path.basename(source)}-${set}`]) || []),
     ],
   });
-  const everything = [...matmulSources, ...integerSources, ...kernelSources, ...forwardSources];
+  const everything = [...integerSources, ...kernelSources, ...forwardSources];
   const kernels = sets.flatMap((set) => (known[set].only ?? everything).map(compiledFor(set)));
   const have = sets.map((set) => `-DQUANTD_HAVE_${set.toUpperCase()}`);
   const plain = [...commonSources, ...systemSources[system], ...parts].map((source) => ({

@@ -12,6 +12,6 @@ export type Digests = Readonly<Record<string, string>>;
 export interface SelfTests {
   /** By block type, for making and reading its blocks. */
   readonly types: Digests;
-  /** By operation of the forward pass: `norm`, `attention`, `product BF16` and so on. */
+  /** By operation of the forward pass: `norm`, `attention`, `product I8` and so on. */
   readonly operations: Digests;
 }

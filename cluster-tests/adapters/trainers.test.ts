@@ -7,7 +7,6 @@ import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { families, familyOf } from '../../daemon/core/models/families.ts';
-import { inPrecision } from '../../daemon/core/score/precision.ts';
 import { largestDifference } from '../forward/compare.ts';
 import { openKernels, openNative } from '../forward/native-model.ts';
 import { observeNative } from '../forward/native-run.ts';
@@ -88,8 +87,7 @@ async function writeMerged(base: string, { config = {}, tensors }: Listing): Pro
 }
 
 async function measureDifference(folder: string, { logits }: Listing): Promise<number> {
-  const native = await openNative(kernels, folder);
-  const model = { ...native, forward: inPrecision('F32', native.forward) };
+  const model = await openNative(kernels, folder);
   const { head } = await observeNative(model, [Int32Array.from(TOKENS)]);
   const last = head.logits.subarray(-head.logits.length / TOKENS.length);
   return largestDifference(last.subarray(0, logits.length), logits);

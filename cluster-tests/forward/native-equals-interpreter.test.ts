@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { ActivationRegister, Layer } from '../../daemon/core/models/forward.ts';
-import { inF32, withRoundedInputs } from '../reference/mutations.ts';
+import { inF32, withPrecision, withRoundedInputs } from '../reference/mutations.ts';
 import { type ChunkRun, type LayerRun, runChunk } from '../reference/run-model.ts';
 import { groupSums } from '../reference/sums.ts';
 import { loadModel } from '../reference/weights.ts';
@@ -68,12 +68,12 @@ function joined(parts: readonly Float32Array[]): Float32Array {
 
 interface Case {
   readonly name: string;
-  readonly mode: 'as it is' | 'in F32' | 'inputs in 8 bits';
+  readonly mode: 'as it is' | 'I8' | 'I16' | 'in F32' | 'inputs in 8 bits';
 }
 
 const cases: readonly Case[] = [
-  { name: 'tiny-gemma4-k', mode: 'as it is' },
-  { name: 'tiny-gemma4-e', mode: 'as it is' },
+  { name: 'tiny-gemma4-k', mode: 'I8' },
+  { name: 'tiny-gemma4-e', mode: 'I16' },
   { name: 'moe-odd', mode: 'as it is' },
   { name: 'moe-odd', mode: 'in F32' },
   { name: 'moe-odd', mode: 'inputs in 8 bits' },
@@ -88,7 +88,12 @@ test.each(cases)(
   async ({ name, mode }) => {
     const directory = await directoryOf(name);
     const source = await loadModel(directory);
-    const changed = { 'in F32': inF32, 'inputs in 8 bits': withRoundedInputs };
+    const changed = {
+      I8: (plain: typeof source) => withPrecision(plain, 'I8'),
+      I16: (plain: typeof source) => withPrecision(plain, 'I16'),
+      'in F32': inF32,
+      'inputs in 8 bits': withRoundedInputs,
+    };
     const model = mode === 'as it is' ? source : changed[mode](source);
     const others = mode === 'in F32' ? [`${directory}-f32`] : [];
     for (const other of others) await widenCheckpoint(directory, other);

@@ -10,7 +10,7 @@ import {
   wanted,
 } from '../reference/against-llama.ts';
 import { excesses, type Mode, modes, ties, worstOf } from '../reference/limits.ts';
-import { inF32, mutations } from '../reference/mutations.ts';
+import { mutations, withPrecision } from '../reference/mutations.ts';
 import { sampleEvery } from '../support/soak.ts';
 import { type Checkpoints, checkpointNames, drawChunks, openCheckpoints } from './checkpoints.ts';
 import { type ForwardResult, llamaForward } from './llama-forward.ts';
@@ -41,17 +41,15 @@ describe.skipIf(whyNoOracle() !== undefined)('the kernels against llama.cpp', ()
     await checkpoints.close();
   });
 
-  /** Of the weights in both types, so that a list may ask for either. */
   const open = async (name: string, mode: Mode): Promise<NativeModel> => {
-    const directory = await checkpoints.checkpoint(name);
-    if (mode === 'B') return openNative(kernels, directory);
-    return inF32(await openNative(kernels, directory, [await checkpoints.f32Checkpoint(name)]));
+    const model = await openNative(kernels, await checkpoints.checkpoint(name));
+    return mode === 'F32' ? model : withPrecision(model, mode);
   };
   const decode = async (name: string, mode: Mode) => {
     const model = await open(name, mode);
     const drawn = drawChunks(model.forward.vocabulary, { count: 1, tokens: TOKENS });
     const [ids = new Int32Array()] = drawn;
-    const gguf = await (mode === 'A' ? checkpoints.f32Gguf(name) : checkpoints.bf16Gguf(name));
+    const gguf = await checkpoints.f32Gguf(name);
     const want = { ...wanted, logits: false };
     return { model, ids, theirs: await llamaForward({ gguf, chunks: [ids], want }) };
   };
@@ -71,11 +69,11 @@ describe.skipIf(whyNoOracle() !== undefined)('the kernels against llama.cpp', ()
 
   // Goal: the comparison sees mistakes. Method: make each in a list that is right.
   test('the comparison detects injected bugs', async () => {
-    const { model, ids, theirs } = await decode('moe-2-of-4', 'A');
-    expect(excesses(await byLayers(model, ids, theirs), 'A')).toEqual([]);
+    const { model, ids, theirs } = await decode('moe-2-of-4', 'F32');
+    expect(excesses(await byLayers(model, ids, theirs), 'F32')).toEqual([]);
     expect(Object.keys(mutations).length).toBeGreaterThanOrEqual(10);
     for (const [mistake, make] of Object.entries(mutations)) {
-      const found = excesses(await byLayers(make(model), ids, theirs), 'A');
+      const found = excesses(await byLayers(make(model), ids, theirs), 'F32');
       console.log(`${mistake}: ${found.slice(0, 3).join('; ')}`);
       expect(found, mistake).not.toEqual([]);
     }

@@ -9,7 +9,7 @@ import {
   matrixExcesses,
   matrixLimits,
 } from '../reference/limits.ts';
-import { inF32 } from '../reference/mutations.ts';
+import { inF32, withPrecision } from '../reference/mutations.ts';
 import { sampleEvery } from '../support/soak.ts';
 import {
   type Checkpoints,
@@ -32,16 +32,13 @@ const others = [...sampleEvery(endToEndNames, 4, 1), ...publishedNames, ...chang
 const TOKENS = 44;
 /** Queries of some grow with their position, first at 64; DeepSeek V4 summarizes blocks of 128. */
 const LONG_TOKENS = 140;
-/** The tiny Qwen3-Next has no window, and its states gather the rounding of mode B: 0.20 after 44 tokens. */
-const SHORT_TOKENS = 24;
-function tokensOf(name: string, mode: Mode): number {
-  if (name.endsWith('qwen3-next') && mode === 'B') return SHORT_TOKENS;
+function tokensOf(name: string): number {
   return /ministral|yarn|deepseek4/.test(name) ? LONG_TOKENS : TOKENS;
 }
-/** Where there are experts, enough in mode B that a token with others is one of many. */
-const CHUNKS = { A: { dense: 1, experts: 1 }, B: { dense: 4, experts: 16 } } as const;
+/** Where there are experts, enough in I16 that a token with others is one of many. */
+const CHUNKS = { F32: { dense: 1, experts: 1 }, I16: { dense: 4, experts: 16 } } as const;
 
-/** Of the whole matrix in mode B, with the tokens that got other experts. */
+/** Of the whole matrix in I16, with the tokens that got other experts. */
 const withFlips: MatrixLimits = { experts: 5e-2, others: 1.5e-2, counts: 1e-2 };
 
 describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp', () => {
@@ -57,7 +54,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
   });
 
   const open = async (name: string, mode: Mode): Promise<NativeModel> => {
-    if (mode === 'B') return openNative(kernels, await checkpoints.checkpoint(name));
+    if (mode === 'I16')
+      return withPrecision(await openNative(kernels, await checkpoints.checkpoint(name)), mode);
     const directory = await checkpoints.unpacked(name);
     return inF32(await openNative(kernels, directory, [await checkpoints.f32Checkpoint(name)]));
   };
@@ -68,10 +66,10 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
       operations.some(({ kind }) => kind === 'experts'),
     );
     const kind = hasExperts ? 'experts' : 'dense';
-    const tokens = tokensOf(name, mode);
+    const tokens = tokensOf(name);
     const drawn = { count: CHUNKS[mode][kind], tokens, seed: 7 };
     const chunks = drawChunks(model.forward.vocabulary, drawn);
-    const gguf = await (mode === 'A' ? checkpoints.f32Gguf(name) : checkpoints.bf16Gguf(name));
+    const gguf = await checkpoints.f32Gguf(name);
     const want = { statistics: true, routing: true, logits: true };
     const theirs = await llamaForward({ gguf, chunks, want });
     const ours = await observeNative(model, chunks);
@@ -86,7 +84,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
   // other experts, because that moves all that follow; the whole matrix with those tokens in it.
   const title = '%s gives matching logits and imatrix';
   const isTheirs = async (name: string): Promise<void> => {
-    const [a, b] = await Promise.all([compare(name, 'A'), compare(name, 'B')]);
+    const [a, b] = await Promise.all([compare(name, 'F32'), compare(name, 'I16')]);
     for (const { found, limit } of [a, b]) {
       expect(found.logits).toBeLessThanOrEqual(limit);
       expect(found.wrongArgmax).toBe(0);
@@ -94,8 +92,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
     // Else there would be little to compare.
     expect(a.found.tokens).toBeGreaterThan(a.all / 8);
     expect(b.found.tokens).toBeGreaterThan(b.all / 4);
-    if (a.found.flips.length === 0) expect(matrixExcesses(a.found, matrixLimits.A)).toEqual([]);
-    const limits = b.found.flips.length === 0 ? matrixLimits.B : withFlips;
+    if (a.found.flips.length === 0) expect(matrixExcesses(a.found, matrixLimits.F32)).toEqual([]);
+    const limits = b.found.flips.length === 0 ? matrixLimits.I16 : withFlips;
     expect(matrixExcesses(b.found, limits)).toEqual([]);
   };
   test.each(first)(title, isTheirs);

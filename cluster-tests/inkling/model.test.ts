@@ -12,7 +12,6 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
 import { cacheBytes } from '../../daemon/core/advice/memory.ts';
 import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
-import { inPrecision } from '../../daemon/core/score/precision.ts';
 import { writeFiles } from '../adapters/fixtures.ts';
 import { writeMerged } from '../adapters/plain-merge.ts';
 import { openKernels, openNative } from '../forward/native-model.ts';
@@ -66,8 +65,7 @@ test('keys and tensors match the official GGUF', async () => {
 test('token ids and logits match transformers', async () => {
   const kernels = openKernels();
   onTestFinished(() => kernels.close());
-  const native = await openNative(kernels, SOURCE);
-  const model = { ...native, forward: inPrecision('F32', native.forward) };
+  const model = await openNative(kernels, SOURCE);
   const { model: described } = await (await openPublished(NAME)).describe();
   const tokenizer = openTextTokenizer(vocabularyOf(described), { parseSpecial: true });
   const prompts = await promptsOf({ name: NAME });

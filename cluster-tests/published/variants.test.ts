@@ -188,11 +188,11 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
       model.forward,
       await observeNative(model, chunks),
       theirs,
-      logitLimits.A,
+      logitLimits.F32,
     );
     expect(found.flips).toEqual([]);
-    expect(found.logits).toBeLessThanOrEqual(logitLimits.A);
-    expect(matrixExcesses(found, matrixLimits.A)).toEqual([]);
+    expect(found.logits).toBeLessThanOrEqual(logitLimits.F32);
+    expect(matrixExcesses(found, matrixLimits.F32)).toEqual([]);
     // Its settings can be read back.
     const short = ['--calibration', 'fixtures/calibration.txt', '--chunks', '1', '--ctx', '16'];
     await mustRunQuantd([

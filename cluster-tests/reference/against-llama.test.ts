@@ -21,7 +21,7 @@ import {
   modes,
   ties,
 } from './limits.ts';
-import { inF32, mutations } from './mutations.ts';
+import { mutations, withPrecision } from './mutations.ts';
 import { runChunk } from './run-model.ts';
 import { loadModel, type Model } from './weights.ts';
 
@@ -63,9 +63,9 @@ describe.skipIf(whyNoOracle() !== undefined)('the reference interpreter against 
     const source = await loadModel(await checkpoints.checkpoint(name));
     const drawn = drawChunks(source.forward.vocabulary, { count: 1, tokens: TOKENS });
     const [ids = new Int32Array()] = drawn;
-    const gguf = await (mode === 'A' ? checkpoints.f32Gguf(name) : checkpoints.bf16Gguf(name));
+    const gguf = await checkpoints.f32Gguf(name);
     const theirs = await llamaForward({ gguf, chunks: [ids], want: wanted });
-    return { model: mode === 'A' ? inF32(source) : source, ids, theirs };
+    return { model: mode === 'F32' ? source : withPrecision(source, mode), ids, theirs };
   };
   const cases = names.flatMap((name) => modes.map((mode) => ({ name, mode })));
 
@@ -90,10 +90,10 @@ describe.skipIf(whyNoOracle() !== undefined)('the reference interpreter against 
 
   // Goal: the comparison sees mistakes. Method: make each in a list that is right.
   test('the comparison detects injected bugs', async () => {
-    const { model, ids, theirs } = await decode('moe-2-of-4', 'A');
-    expect(excesses(await byLayers(model, ids, theirs), 'A')).toEqual([]);
+    const { model, ids, theirs } = await decode('moe-2-of-4', 'F32');
+    expect(excesses(await byLayers(model, ids, theirs), 'F32')).toEqual([]);
     for (const [mistake, make] of Object.entries(mutations)) {
-      const found = excesses(await byLayers(make(model), ids, theirs), 'A');
+      const found = excesses(await byLayers(make(model), ids, theirs), 'F32');
       if (found.length === 0) throw new Error(`${mistake} is not seen`);
       console.log(`${mistake}: ${found.slice(0, 3).join('; ')}`);
     }

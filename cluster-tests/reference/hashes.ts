@@ -194,32 +194,18 @@ const hashLogSum: Operation = (samples, hash) => {
   }
 };
 
-type WeightType = 'F32' | 'F16' | 'BF16';
-
 /** One number of each row of the output is not written. */
-function matmulRow(
-  type: WeightType,
-  weights: readonly Float32Array[],
-  x: Float32Array,
-): Float32Array {
-  const product = type === 'BF16' ? det1.dotB : det1.dotA;
-  return Float32Array.of(...weights.map((row) => product(row, x)), 0);
+function matmulRow(weights: readonly Float32Array[], x: Float32Array): Float32Array {
+  return Float32Array.of(...weights.map((row) => det1.dotA(row, x)), 0);
 }
 
-function hashMatmuls(samples: SampleSource, hash: Add, spread: Spread, type: WeightType): void {
+function hashMatmuls(samples: SampleSource, hash: Add, spread: Spread): void {
   for (const tokens of [1, 3, 33]) {
     for (const columns of [1, 6, 67]) {
       const count = 13 * columns;
       const rows = rowsOf(samples.numbers(tokens * columns, spread), columns, columns);
-      const weights = {
-        F32: () => samples.numbers(count, spread),
-        F16: () => samples.halves(count),
-        BF16: () => samples.bfloat16s(count, spread),
-      }[type]();
-      const needsFlush = weights.some((w) => w !== 0 && det1.flush(w) === 0);
-      if (type === 'BF16') hash(Uint8Array.of(needsFlush ? 1 : 0));
-      const weightRows = rowsOf(weights, columns, columns);
-      for (const row of rows) hash(matmulRow(type, weightRows, row));
+      const weights = rowsOf(samples.numbers(count, spread), columns, columns);
+      for (const row of rows) hash(matmulRow(weights, row));
     }
   }
 }
@@ -326,12 +312,8 @@ const hashDecode: Operation = (samples, hash) => {
       const level = (i: number): number => levels[i % 2 === 0 ? (i >> 1) & 15 : i >> 5] ?? 0;
       hash(widened(512, (i) => multiply(level(i), scales[i >> 5] ?? 0)));
     }
-    const halves = Uint16Array.from(
-      det1.inputB(samples.numbers(141, spread)),
-      (x) => toBits(x) >>> 16,
-    );
-    hash(halves);
-    hash(Uint16Array.of(Math.max(...halves.map((bits) => bits & 0x7fff))));
+    const values = samples.numbers(141, spread);
+    hash(Uint16Array.from(values, (x) => toBits(det1.toBfloat16(x)) >>> 16));
   }
 };
 
@@ -350,16 +332,8 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
   [
     'product F32',
     (samples, hash) => {
-      hashMatmuls(samples, hash, usual, 'F32');
-      hashMatmuls(samples, hash, { lowest: 40, count: 45 }, 'F32');
-    },
-  ],
-  ['product F16', (samples, hash) => hashMatmuls(samples, hash, usual, 'F16')],
-  [
-    'product BF16',
-    (samples, hash) => {
-      hashMatmuls(samples, hash, usual, 'BF16');
-      hashMatmuls(samples, hash, tiny, 'BF16');
+      hashMatmuls(samples, hash, usual);
+      hashMatmuls(samples, hash, { lowest: 40, count: 45 });
     },
   ],
   ['sigmoid', hashGate(det1.gates.sigmoid)],

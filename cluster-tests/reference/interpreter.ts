@@ -453,13 +453,13 @@ class LayerInterpreter implements LayerRun {
   }
 
   #matmul(tensor: TensorName, matrix: number, x: Float32Array, some?: number): Float32Array {
-    const { type, isKeptF32, shape, inputBlock } = this.#weight(tensor);
+    const { isKeptF32, shape, inputBlock } = this.#weight(tensor);
     const { precision } = this.#model.layer;
     const [columns = 0, all = 1] = shape;
     const rows = some ?? all;
     const numbers = this.#numbers(tensor).subarray(matrix * rows * columns);
     const given = inputBlock === undefined ? x : det1.inEightBits(x, inputBlock);
-    const dot = dotWith(given, isKeptF32 ? 'F32' : type, isKeptF32 ? undefined : precision);
+    const dot = dotWith(given, isKeptF32 ? undefined : precision);
     return new Float32Array(rows).map((_, n) =>
       dot(numbers.subarray(n * columns).subarray(0, columns)),
     );

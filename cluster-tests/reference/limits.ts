@@ -3,26 +3,25 @@
  *
  *   LayerFigures[] ──▶ excesses, ties ──▶ sentences;  EndToEndFigures ──▶ endToEndExcesses
  *
- * A is all in F32 against an F32 GGUF; B is a BF16 checkpoint as it is, against its BF16 GGUF. Each
+ * The oracle runs an F32 GGUF. Mode F32 multiplies in binary32, and mode I16 as a score does. Each
  * limit is a few times what was measured. Read next: against-llama.ts, which measures.
  */
 
 import type { EndToEndFigures, LayerFigures } from './against-llama.ts';
 
-export type Mode = 'A' | 'B';
-export const modes: readonly Mode[] = ['A', 'B'];
+export type Mode = 'F32' | 'I16';
+export const modes: readonly Mode[] = ['F32', 'I16'];
 
 /**
  * How far one layer may be from llama.cpp's, fed with llama.cpp's own input. Its GELU reads a table
- * in half precision, which is most of `hidden` and `meanSquares` in mode A; in mode B, a number on
- * the border between two bfloat16 falls to either side.
+ * in half precision, which is most of `hidden` and `meanSquares` in mode F32.
  */
 const layerLimits = {
-  A: { hidden: 5e-4, inputs: 2e-6, router: 2e-6, meanSquares: 1e-3, counts: 0 },
-  B: { hidden: 2e-3, inputs: 4e-4, router: 4e-4, meanSquares: 2e-3, counts: 0 },
+  F32: { hidden: 5e-4, inputs: 2e-6, router: 2e-6, meanSquares: 1e-3, counts: 0 },
+  I16: { hidden: 1e-3, inputs: 4e-4, router: 4e-4, meanSquares: 2e-3, counts: 0 },
 } as const satisfies Record<Mode, Partial<LayerFigures>>;
 type LimitedFigure = keyof (typeof layerLimits)[Mode];
-const limitedFigures = Object.keys(layerLimits.A) as readonly LimitedFigure[];
+const limitedFigures = Object.keys(layerLimits.F32) as readonly LimitedFigure[];
 
 /** Routings may differ where two router logits are closer than this. */
 const TIE = 1e-3;
@@ -61,19 +60,16 @@ export function worstOf(figures: readonly LayerFigures[]): string {
   return limitedFigures.map((key) => `${key} ${largest(key)}`).join(', ');
 }
 
-/**
- * Of logits, before any token got other experts. llama.cpp's BF16 sums depend on the processor: on
- * AVX2 the largest difference in mode B is 0.15.
- */
-export const logitLimits = { A: 0.02, B: 0.2 } as const satisfies Record<Mode, number>;
+/** These limit the logits before any token got other experts. */
+export const logitLimits = { F32: 0.02, I16: 0.05 } as const satisfies Record<Mode, number>;
 
 /** Of the whole matrix. */
 export type MatrixLimits = Pick<EndToEndFigures, 'experts' | 'others' | 'counts'>;
 
 /** Where no token got other experts. */
 export const matrixLimits = {
-  A: { experts: 2e-3, others: 1.5e-3, counts: 0 },
-  B: { experts: 5e-2, others: 1.5e-2, counts: 0 },
+  F32: { experts: 2e-3, others: 1.5e-3, counts: 0 },
+  I16: { experts: 1e-2, others: 5e-3, counts: 0 },
 } as const satisfies Record<Mode, MatrixLimits>;
 
 /** Which parts of the whole matrix are further off than `limits`, in words. */

@@ -71,7 +71,7 @@ describe.each([
     for (let trial = 0; trial < 100; trial++) {
       const [x, weights] = [samples.numbers(columns, usual), samples.numbers(columns, usual)];
       const exact = x.reduce((sum, value, i) => sum + value * (weights[i] ?? 0), 0);
-      squaredError += (dotWith(x, 'F32', precision)(weights) - exact) ** 2;
+      squaredError += (dotWith(x, precision)(weights) - exact) ** 2;
       squaredSize += exact ** 2;
     }
     expect(Math.sqrt(squaredError / squaredSize)).toBeLessThan(error);
@@ -79,6 +79,6 @@ describe.each([
 
   test('give NaN for an infinite input', () => {
     const x = Float32Array.of(1, Number.POSITIVE_INFINITY, 3);
-    expect(dotWith(x, 'F32', precision)(Float32Array.of(1, 0, 1))).toBeNaN();
+    expect(dotWith(x, precision)(Float32Array.of(1, 0, 1))).toBeNaN();
   });
 });

@@ -4,9 +4,9 @@
  *   row ──▶ inIntegers ──▶ blocks ──▶ dotIntegers
  */
 
-import type { IntegerPrecision, WeightType } from '../../daemon/core/models/forward.ts';
+import type { IntegerPrecision } from '../../daemon/core/models/forward.ts';
 import { add, divide, fma, multiply, squareRoot, subtract } from './binary32.ts';
-import { chainB, dotA, flush, inputB } from './operations.ts';
+import { dotA } from './operations.ts';
 
 interface Block {
   readonly scale: number;
@@ -89,25 +89,22 @@ export function gramInIntegers(
 // Every token takes the same rows, and rounding them is most of the work.
 const roundedRows = new WeakMap<ArrayBufferLike, Map<string, Block[]>>();
 
-function roundedRow(row: Float32Array, type: WeightType, precision: IntegerPrecision): Block[] {
+function roundedRow(row: Float32Array, precision: IntegerPrecision): Block[] {
   const known = roundedRows.get(row.buffer) ?? new Map<string, Block[]>();
-  const key = `${precision} ${type} ${row.byteOffset} ${row.length}`;
-  const blocks = known.get(key) ?? inIntegers(type === 'BF16' ? row.map(flush) : row, precision);
+  const key = `${precision} ${row.byteOffset} ${row.length}`;
+  const blocks = known.get(key) ?? inIntegers(row, precision);
   roundedRows.set(row.buffer, known.set(key, blocks));
   return blocks;
 }
 
-/** What a row of weights of this type makes of the input. */
+/** What a row of weights makes of the input. */
 export function dotWith(
   x: Float32Array,
-  type: WeightType,
   precision: IntegerPrecision | undefined,
 ): (weights: Float32Array) => number {
   if (precision !== undefined) {
     const blocks = inIntegers(x, precision);
-    return (weights) => dotIntegers(roundedRow(weights, type, precision), blocks);
+    return (weights) => dotIntegers(roundedRow(weights, precision), blocks);
   }
-  if (type !== 'BF16') return (weights) => dotA(weights, x);
-  const rounded = inputB(x);
-  return (weights) => chainB(weights, rounded);
+  return (weights) => dotA(weights, x);
 }

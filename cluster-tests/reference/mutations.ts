@@ -7,17 +7,32 @@
  * that a test against llama.cpp has to notice.
  */
 
-import type { Forward, Layer, Operation, Weight } from '../../daemon/core/models/forward.ts';
+import type {
+  Forward,
+  IntegerPrecision,
+  Layer,
+  Operation,
+  Weight,
+} from '../../daemon/core/models/forward.ts';
+import { inIntegers } from '../../daemon/core/score/precision.ts';
 
 /** Anything that carries a model's lists, with its weights in a form of its own. */
 interface Listed {
   readonly forward: Forward;
 }
 
-/** All matmuls in mode A, as on an F32 GGUF of the model. */
+/** Takes the weights from a copy of the checkpoint in F32. */
 export function inF32<Model extends Listed>(model: Model): Model {
   const widened = (weight: Weight): Weight => ({ ...weight, type: 'F32' });
   return mapLayers(model, (layer) => ({ ...layer, weights: layer.weights.map(widened) }));
+}
+
+/** Multiplies in integers, as a calibration or a score does. */
+export function withPrecision<Model extends Listed>(
+  model: Model,
+  precision: IntegerPrecision,
+): Model {
+  return { ...model, forward: inIntegers(precision, model.forward) };
 }
 
 /** Every weight rounds its input to 8 bits; neighbours, which may read the same, in other blocks. */

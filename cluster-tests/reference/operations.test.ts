@@ -3,8 +3,6 @@ import { describe, expect, test } from 'vitest';
 import { fma } from './binary32.ts';
 import { inRuns } from './interpreter.ts';
 import {
-  dotA,
-  dotB,
   exp,
   gelu,
   logScale,
@@ -155,25 +153,6 @@ test('bfloat16 rounds to nearest, ties to even', () => {
   expect(toBfloat16(-Infinity)).toBe(-Infinity);
   expect(toBfloat16(3.4e38)).toBe(Infinity);
   expect(toBfloat16(Number.NaN)).toBeNaN();
-});
-
-test('mode B sums even and odd columns separately in blocks of 32, and flushes values below 2^-55', () => {
-  // Of 2^-24 one alone is lost beside 1, two that meet first are not.
-  const sumOf = (...columns: number[]): number | undefined => {
-    const values = new Float32Array(columns.length === 0 ? 1 : Math.max(...columns) + 1);
-    for (const column of columns) values[column] = 2 ** -24;
-    values[0] = 1;
-    return dotB(values, new Float32Array(values.length).fill(1));
-  };
-  expect(sumOf(2, 4)).toBe(1);
-  expect(sumOf(1, 3)).toBe(1 + 2 ** -23);
-  expect(sumOf(1, 2)).toBe(1);
-  expect(sumOf(30, 32)).toBe(1);
-  expect(sumOf(32, 34)).toBe(1 + 2 ** -23);
-  expect(sumOf(32, 33)).toBe(1 + 2 ** -23);
-  expect(dotB([1, 1], [2 ** -56, 0])).toBe(0);
-  expect(dotB([1, 1], [2 ** -55, 0])).toBe(2 ** -55);
-  expect(dotA([1, 1], [2 ** -56, 0])).toBe(2 ** -56);
 });
 
 test('routing breaks ties toward the lower expert, and normalizes the selected weights', () => {

@@ -135,15 +135,12 @@ export function clip(x: Float32Array, limit: number): Float32Array {
   return x.map((value) => multiply(value, factor < 1 ? factor : 1));
 }
 
-/** §6, mode A: one output. */
+/** §6: one output. */
 export function dotA(weights: ArrayLike<number>, x: ArrayLike<number>): number {
   let a = 0;
   for (let k = 0; k < x.length; k++) a = fma(at(weights, k), at(x, k), a);
   return a;
 }
-
-/** §6: what mode B takes for 0. */
-export const flush = (value: number): number => (Math.abs(value) < 2 ** -55 ? 0 : value);
 
 /** Rounded to bfloat16, nearest even. */
 export function toBfloat16(value: number): number {
@@ -165,31 +162,6 @@ export function inEightBits(x: Float32Array, block: number): Float32Array {
     const stored = block === 32 ? whole(d / lastBitOfHalf) * lastBitOfHalf : d;
     return multiply(whole(divide(value, d)), stored);
   });
-}
-
-/** §6, mode B: the input as every row of weights sees it. */
-export const inputB = (x: ArrayLike<number>): Float32Array =>
-  Float32Array.from(x, (value) => toBfloat16(flush(value)));
-
-/** §6, mode B: one output. `weights` are bfloat16 numbers. */
-export const dotB = (weights: ArrayLike<number>, x: ArrayLike<number>): number =>
-  chainB(weights, inputB(x));
-
-/** The same of an `inputB`. Two bfloat16 multiply exactly in binary64, so one rounding is the fma. */
-export function chainB(weights: ArrayLike<number>, x: Float32Array): number {
-  const chain = (first: number, end: number): number => {
-    let a = 0;
-    // Most of the time goes here, hence without `at`.
-    for (let k = first; k < end; k += 2)
-      a = Math.fround(flush(weights[k] as number) * (x[k] as number) + a);
-    return a;
-  };
-  let a = 0;
-  for (let block = 0; block < x.length; block += 32) {
-    const end = Math.min(block + 32, x.length);
-    a = add(a, add(chain(block, end), chain(block + 1, end)));
-  }
-  return a;
 }
 
 /** §7, one head in place. */

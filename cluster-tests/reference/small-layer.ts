@@ -4,7 +4,7 @@
  *   directory ──▶ writeSmallLayer ──▶ layer, numbers, where they lie
  *
  * Sizes are odd where they may be, rows of a weight lie in two files at odd offsets, and there are
- * weights that mode B takes for zero. Read next: interpreter.ts.
+ * tiny weights. Read next: interpreter.ts.
  */
 
 import { writeFileSync } from 'node:fs';

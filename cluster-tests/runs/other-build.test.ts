@@ -34,7 +34,7 @@ beforeAll(async () => {
   }
   symlinkSync(join(root, 'node_modules'), at('program', 'node_modules'));
   const { types, operations } = readSelfTests();
-  const { silu, 'product BF16': product } = operations;
+  const { silu, 'product I8': product } = operations;
   const chunks = at('program', 'build', 'chunks');
   for (const name of readdirSync(chunks).filter((each) => each.endsWith('.mjs'))) {
     const text = readFileSync(join(chunks, name), 'utf8');

@@ -16,7 +16,6 @@
 #include "forward/forward-dispatch.h"
 #include "forward/forward-self-test.h"
 #include "forward/integer-self-test.h"
-#include "forward/matmul-self-test.h"
 #include "stopwatch.h"
 
 namespace quantd {
@@ -422,7 +421,6 @@ class ForwardBorder : public Promising<ForwardBorder> {
   // Undefined when every operation gives what is stored; otherwise the name of one that fails.
   Napi::Value SelfTest(const Napi::CallbackInfo& call) {
     const char* wrong = RunForwardSelfTest(*tools_.forward);
-    if (wrong == nullptr) wrong = RunMatmulSelfTest(*tools_.forward);
     if (wrong == nullptr) wrong = RunIntegerSelfTest(*tools_.forward->integers);
     if (wrong == nullptr) wrong = RunBackwardSelfTest(*tools_.backward);
     if (wrong == nullptr) return call.Env().Undefined();

@@ -11,7 +11,7 @@ namespace quantd {
 const BackwardKernels* PickBackward(const ForwardKernels& forward) {
   const std::string_view isa = forward.isa;
 #if defined(QUANTD_HAVE_AVX512)
-  if (isa.starts_with("avx512") || isa == "amx") return &avx512::kBackward;
+  if (isa == "avx512") return &avx512::kBackward;
 #endif
 #if defined(QUANTD_HAVE_AVX2)
   if (isa == "avx2") return &avx2::kBackward;

@@ -3,10 +3,9 @@
 //
 //   check-forward               aborts at the first difference; prints what passed
 //   check-forward --quick       a quarter of the shapes, for emulators and sanitizers
-//   check-forward --self-test   the stored hashes alone
-//   check-forward --hashes      prints products-hashes.inc, made by the scalar kernels
+//   check-forward --self-test   the stored hashes, and a few shapes in integers
 //
-// QUANTD_CPU_WITHOUT=avx512,avx512bf16 simulates a CPU without these.
+// QUANTD_CPU_WITHOUT=avx512,avx512vnni simulates a CPU without these.
 //
 // Rows, weights and packed panels are exactly as large as they must be, so that a sanitizer sees
 // any overrun.
@@ -22,8 +21,9 @@
 #include "simd/fp-environment.h"
 #include "forward/forward-dispatch.h"
 #include "simd/rounding.h"
+#include "forward/forward-self-test.h"
 #include "forward/integer-self-test.h"
-#include "forward/matmul-self-test.h"
+#include "checks/matmul-samples.h"
 
 namespace quantd {
 namespace {
@@ -53,46 +53,22 @@ struct Sample {
   std::vector<float> expected;   // [token][row]
 };
 
+// The sample must be in F32.
 float WeightAt(const Sample& sample, size_t row, size_t k) {
-  const uint8_t* const at = sample.weights.data() + 1 + row * sample.row_bytes;
-  if (sample.type == WeightType::kF16) return FloatFromHalf(LoadU16(at + 2 * k));
-  if (sample.type == WeightType::kBF16) {
-    return FloatOf(static_cast<uint32_t>(LoadU16(at + 2 * k)) << 16);
-  }
   float weight;
-  memcpy(&weight, at + 4 * k, sizeof weight);
+  memcpy(&weight, sample.weights.data() + 1 + row * sample.row_bytes + 4 * k, sizeof weight);
   return weight;
 }
-
-float Flushed(float x) { return Magnitude(x) < 0x1p-55f ? 0.0f : x; }
 
 // A chain exactly as §6 writes it.
 float Chain(const Sample& sample, size_t token, size_t row) {
   const std::vector<float>& x = sample.tokens[token];
-  const size_t columns = sample.shape.columns;
   float a = 0.0f;
-  if (sample.type != WeightType::kBF16) {
-    for (size_t k = 0; k < columns; ++k) a = __builtin_fmaf(WeightAt(sample, row, k), x[k], a);
-    return a;
-  }
-  const auto chain = [&](size_t first, size_t end) {
-    float sum = 0.0f;
-    for (size_t k = first; k < end; k += 2) {
-      const uint32_t rounded = Bfloat16FromFloat(Flushed(x[k]));
-      sum = __builtin_fmaf(Flushed(WeightAt(sample, row, k)), FloatOf(rounded << 16), sum);
-    }
-    return sum;
-  };
-  for (size_t k = 0; k < columns; k += 32) {
-    const size_t end = columns - k < 32 ? columns : k + 32;
-    const float even = chain(k, end);
-    a = a + (even + chain(k + 1, end));
-  }
+  for (size_t k = 0; k < x.size(); ++k) a = __builtin_fmaf(WeightAt(sample, row, k), x[k], a);
   return a;
 }
 
-// Cycles through the kinds of rows. Products of mode B stay below 2^127: beyond, one rounding and
-// two differ.
+// Cycles through the kinds of rows. Only a sample in F32 has an expected output.
 Sample MakeSample(WeightType type, Shape shape, size_t gap) {
   const size_t bytes = shape.columns * WeightBytes(type);
   Sample sample = {type, shape, bytes + gap, {}, {}, {}};
@@ -110,7 +86,7 @@ Sample MakeSample(WeightType type, Shape shape, size_t gap) {
     FillMatmulSample(too_large ? 0 : kind, 99 + n, row.size(), row.data());
     StoreWeights(type, row.data(), row.size(), sample.weights.data() + 1 + n * sample.row_bytes);
   }
-  for (size_t t = 0; t < shape.tokens; ++t) {
+  for (size_t t = 0; t < shape.tokens && type == WeightType::kF32; ++t) {
     for (size_t n = 0; n < shape.rows; ++n) sample.expected.push_back(Chain(sample, t, n));
   }
   return sample;
@@ -123,7 +99,7 @@ struct Aligned {
 // Tokens [begin, end) by rows [first, last) into their places.
 void MultiplyPart(const ForwardKernels& kernels, const Sample& sample, size_t begin, size_t end,
                   size_t first, size_t last, float* into, size_t stride) {
-  const MatmulKernel& matmuls = kernels.MatmulFor(sample.type);
+  const MatmulKernel& matmuls = *kernels.float_matmul;
   const size_t columns = sample.shape.columns;
   std::vector<const float*> rows;
   for (size_t t = begin; t < end; ++t) rows.push_back(sample.tokens[t].data());
@@ -173,33 +149,16 @@ void CheckSample(const ForwardKernels& kernels, const Sample& sample) {
   CompareAll(kernels, sample, made, stride);
 }
 
-Sample Flush(const ForwardKernels& kernels, Sample sample) {
-  for (size_t n = 0; n < sample.shape.rows; ++n) {
-    uint8_t* const row = sample.weights.data() + 1 + n * sample.row_bytes;
-    const size_t columns = sample.shape.columns;
-    bool needs = false;
-    for (size_t k = 0; k < columns; ++k) {
-      const float weight = WeightAt(sample, n, k);
-      needs |= weight != 0 && Flushed(weight) == 0;
-    }
-    if (kernels.needs_flush(row, columns) != needs) Fail("flush", kernels.isa, sample.type);
-    if (!needs) continue;
-    kernels.flush(row, columns, row);
-    if (kernels.needs_flush(row, columns)) Fail("flush leaves some", kernels.isa, sample.type);
-  }
-  return sample;
-}
-
 // A non-finite number aborts nothing, and shows in the output.
-void CheckNotFinite(const ForwardKernels& kernels, WeightType type) {
+void CheckNotFinite(const ForwardKernels& kernels) {
   for (const uint32_t bits : {0x7FC00001u, 0xFFFFFFFFu, 0x7F800001u, 0x7F800000u, 0xFF800000u}) {
-    Sample sample = MakeSample(type, {35, 13, 33}, 0);
+    Sample sample = MakeSample(WeightType::kF32, {35, 13, 33}, 0);
     sample.tokens[32][34] = FloatOf(bits);
     std::vector<float> made(33 * 13);
     MultiplyPart(kernels, sample, 0, 33, 0, 13, made.data(), 13);
     const float shown = made[32 * 13];
     const float weight = WeightAt(sample, 0, 34);
-    if (weight != 0 && shown - shown == 0) Fail("a NaN gets lost", kernels.isa, type);
+    if (weight != 0 && shown - shown == 0) Fail("a NaN gets lost", kernels.isa, sample.type);
   }
 }
 
@@ -208,22 +167,20 @@ void CheckMatmuls(size_t step) {
                             256, 257, 300, 511, 512, 513, 515, 704, 1023, 1025};
   const size_t rows[] = {1, 2, 3, 5, 6, 7, 8, 11, 12, 13, 17, 23, 24, 25, 26, 36, 37, 48, 53};
   size_t count = 0;
-  for (const WeightType type : kTypes) {
-    for (size_t i = 0; i < 210; i += step, ++count) {
-      const Shape shape = {columns[i % 21], rows[(i + i / 21) % 19], 1 + i % 70};
-      const Sample sample = MakeSample(type, shape, i % 4 == 3 ? 5 : 0);
-      for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
-        CheckSample(**set, type == WeightType::kBF16 ? Flush(**set, sample) : sample);
-      }
+  for (size_t i = 0; i < 210; i += step, ++count) {
+    const Shape shape = {columns[i % 21], rows[(i + i / 21) % 19], 1 + i % 70};
+    const Sample sample = MakeSample(WeightType::kF32, shape, i % 4 == 3 ? 5 : 0);
+    for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
+      CheckSample(**set, sample);
     }
   }
   // More tokens than are taken at a time; and more of everything than caches hold.
-  const Sample long_sample = MakeSample(WeightType::kBF16, {33, 5, 1031}, 0);
-  const Sample large_sample = MakeSample(WeightType::kBF16, {803, step == 1 ? 125u : 29u, 259}, 0);
+  const Sample long_sample = MakeSample(WeightType::kF32, {33, 5, 1031}, 0);
+  const Sample large_sample = MakeSample(WeightType::kF32, {803, step == 1 ? 125u : 29u, 259}, 0);
   for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
-    CheckSample(**set, Flush(**set, long_sample));
-    CheckSample(**set, Flush(**set, large_sample));
-    for (const WeightType type : kTypes) CheckNotFinite(**set, type);
+    CheckSample(**set, long_sample);
+    CheckSample(**set, large_sample);
+    CheckNotFinite(**set);
     printf("%s: %zu shapes hold\n", (*set)->isa, count);
   }
 }
@@ -232,9 +189,7 @@ void CheckMatmuls(size_t step) {
 std::vector<float> MultiplyIntegers(const IntegerKernels& kernels, Precision precision,
                                     const Sample& sample) {
   ForwardKernels forward = scalar::kForward;
-  for (uint32_t type = 0; type < kWeightTypes; ++type) {
-    forward.matmuls[type] = &kernels.In(precision).matmuls[type];
-  }
+  forward.float_matmul = &kernels.In(precision).matmuls[static_cast<uint32_t>(sample.type)];
   const Shape& shape = sample.shape;
   std::vector<float> made((shape.tokens + 1) * (shape.rows + 1), kUntouched);
   MultiplyPart(forward, sample, 0, shape.tokens, 0, shape.rows, made.data(), shape.rows + 1);
@@ -274,7 +229,7 @@ void CheckAllIntegers(size_t step) {
 
 void CheckSelfTests() {
   for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
-    const char* const wrong = RunMatmulSelfTest(**set);
+    const char* const wrong = RunForwardSelfTest(**set);
     if (wrong != nullptr) {
       fprintf(stderr, "check-forward: the stored hash of %s is another: %s\n", wrong, (*set)->isa);
       abort();
@@ -291,23 +246,12 @@ void CheckChoice() {
   for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
     const ForwardKernels* const found = FindForward((*set)->isa);
     const ForwardKernels* const picked = PickForward((*set)->isa);
-    const bool other = strcmp((*set)->isa, "avx512") == 0;
-    const bool is_same = picked != nullptr && strcmp(picked->isa, (*set)->isa) == 0;
-    if (found != *set || picked == nullptr || (!is_same && !other)) {
+    if (found != *set || picked == nullptr || strcmp(picked->isa, (*set)->isa) != 0) {
       Fail("another table is chosen", (*set)->isa, WeightType::kBF16);
     }
-    if (!is_same) printf("%s: %s is faster\n", (*set)->isa, picked->isa);
   }
   if (FindForward("sse9") != nullptr || PickForward("sse9") != nullptr) {
     Fail("a table that there is not", "sse9", WeightType::kBF16);
-  }
-}
-
-void PrintHashes() {
-  for (const WeightType type : kTypes) {
-    char hash[2 * kSha256Bytes + 1];
-    HashMatmuls(scalar::kForward, type, hash);
-    printf("    {\"%s\", \"%s\"},\n", WeightName(type), hash);
   }
 }
 
@@ -318,10 +262,6 @@ int main(int argc, char** argv) {
   quantd::FeignCpuWithout(getenv("QUANTD_CPU_WITHOUT"));
   const quantd::FpEnvironment controlled;
   const char* const option = argc > 1 ? argv[1] : "";
-  if (strcmp(option, "--hashes") == 0) {
-    quantd::PrintHashes();
-    return 0;
-  }
   if (strcmp(option, "--self-test") != 0) {
     quantd::CheckMatmuls(strcmp(option, "--quick") == 0 ? 4 : 1);
   }

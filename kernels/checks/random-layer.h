@@ -25,7 +25,7 @@ inline void AddWeight(LayerSpec& layer, FILE* file, const std::string& path, Wei
   uint32_t seed = static_cast<uint32_t>(layer.weights.size());
   const auto start = static_cast<uint64_t>(ftell(file));
   for (size_t i = 0; i < all * stored; ++i) {
-    // Some that mode B flushes to zero.
+    // Some weights are tiny.
     const float value = i % 1013 == 7 ? 0x1p-70f : Next(seed);
     uint32_t bits;
     memcpy(&bits, &value, sizeof bits);

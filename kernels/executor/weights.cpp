@@ -208,7 +208,6 @@ class WeightLoader {
     if (reply_.file.error != 0) return reply_;
     into_.weights.resize(layer_.weights.size());
     for (size_t i = 0; i < layer_.weights.size(); ++i) PlanWeight(i);
-    flushed_.resize(work_items_.size());
     for (size_t i = 0; i < kAheadWorkItems; ++i) AnnounceWorkItem(i);
     team.ForEach(work_items_.size(), stop,
                  [&](size_t work_item, size_t) { TakeWorkItem(work_item); });
@@ -220,24 +219,14 @@ class WeightLoader {
   }
 
  private:
-  // The first bfloat16 that is 2^96 or more, or not finite; `count` when there is none. A product
-  // with one could overflow binary32, where multiplying before adding is not what a fused step
-  // does.
-  size_t FindTooLarge(const uint8_t* bytes, size_t count) const {
-    constexpr uint16_t kExponent = (127 + 96) << 7;
-    if (forward_.largest_half(bytes, count) < kExponent) return count;
-    size_t at = 0;
-    while (at < count && (LoadU16(bytes + 2 * at) & 0x7FFF) < kExponent) ++at;
-    return at;
-  }
-
   void PlanWeight(size_t index) {
     const WeightSpec& spec = layer_.weights[index];
     LoadedWeight& loaded = into_.weights[index];
     const bool widens = IsWidened(layer_, static_cast<Index>(index));
-    const bool is_f32 = widens || (spec.IsCoded() && spec.type != WeightType::kBF16);
-    loaded.type = is_f32 ? WeightType::kF32 : spec.type;
     loaded.precision = spec.is_kept_f32 ? Precision::kFloat : layer_.precision;
+    const bool is_f32 = widens || loaded.precision == Precision::kFloat ||
+                        (spec.IsCoded() && spec.type != WeightType::kBF16);
+    loaded.type = is_f32 ? WeightType::kF32 : spec.type;
     loaded.probe_gain_ = spec.probe_gain;
     loaded.columns = spec.columns;
     loaded.input_block = spec.input_block;
@@ -296,8 +285,9 @@ class WeightLoader {
   }
 
   bool IsDecoded(const WorkItem& work_item) const {
-    return layer_.weights[work_item.weight].IsCoded() &&
-           into_.weights[work_item.weight].values_.empty();
+    const WeightSpec& spec = layer_.weights[work_item.weight];
+    const LoadedWeight& loaded = into_.weights[work_item.weight];
+    return (spec.IsCoded() || spec.type != loaded.type) && loaded.values_.empty();
   }
 
   // The rows of a work item as they will be multiplied; a weight that is widened keeps them.
@@ -324,14 +314,8 @@ class WeightLoader {
     const LoadedWeight& loaded = into_.weights[work_item.weight];
     const size_t count = work_item.rows * loaded.columns;
     const uint8_t* const bytes = ReadWorkItem(work_item);
-    const bool is_mode_b = loaded.type == WeightType::kBF16;
-    const size_t bad = is_mode_b ? FindTooLarge(bytes, count)
-                                 : kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
-    if (bad < count) return ReportBad(work_item.weight, work_item.first * loaded.columns + bad);
-    if (is_mode_b && !IsDecoded(work_item) && forward_.needs_flush(bytes, count)) {
-      flushed_[index] = std::make_unique<uint8_t[]>(count * sizeof(uint16_t));
-      forward_.flush(bytes, count, flushed_[index].get());
-    }
+    const size_t bad = kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
+    if (bad < count) ReportBad(work_item.weight, work_item.first * loaded.columns + bad);
   }
 
   void ReportBad(size_t weight, size_t element) {
@@ -353,11 +337,7 @@ class WeightLoader {
       return;
     }
     if (IsDecoded(work_item)) return;
-    const uint8_t* bytes = work_item.Bytes();
-    if (flushed_[index] != nullptr) {
-      bytes = flushed_[index].get();
-      loaded.flushed_.push_back(std::move(flushed_[index]));
-    }
+    const uint8_t* const bytes = work_item.Bytes();
     if (!loaded.runs_.empty()) {
       const LoadedWeight::Run& last = loaded.runs_.back();
       if (last.rows + (work_item.first - last.first) * loaded.row_bytes == bytes) return;
@@ -371,7 +351,6 @@ class WeightLoader {
   LoadedWeights& into_;
   Files files_;
   std::vector<WorkItem> work_items_;  // Weight after weight, row after row.
-  std::vector<std::unique_ptr<uint8_t[]>> flushed_;  // By work item.
   std::mutex mutex_;
   LoadReply reply_;
 };

@@ -3,10 +3,8 @@
 //   WeightSpec[] ──▶ LoadWeights (team) ──▶ LoadedWeight: runs of rows, or a vector   (read next: executor.h)
 //
 // Every weight is read once here, which finds those that are not finite and brings the files into
-// the page cache. The only copies are vectors, weights that are multiplied in a different type than
-// they are stored in, and rows of bfloat16 with numbers that mode B takes as zero (DET-1.md §6),
-// which are few. Encoded rows (blocks, FP8, stored-rows.h) are decoded whenever they are
-// multiplied.
+// the page cache. The only copies are vectors, and the small matrices that stay in F32. Encoded rows
+// (blocks, FP8, stored-rows.h) are decoded whenever they are multiplied.
 #ifndef QUANTD_EXECUTOR_WEIGHTS_H_
 #define QUANTD_EXECUTOR_WEIGHTS_H_
 
@@ -75,7 +73,6 @@ class LoadedWeight {
   size_t probe_gain_ = 1;
   const Kernels* kernels_ = nullptr;
   const ForwardKernels* forward_ = nullptr;
-  std::vector<std::unique_ptr<uint8_t[]>> flushed_;
 };
 
 struct LoadReply {

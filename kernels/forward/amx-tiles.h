@@ -1,4 +1,4 @@
-// Configures the tile registers of AMX, for the matmuls in bfloat16 and in integers.
+// Configures the tile registers of AMX.
 #ifndef QUANTD_FORWARD_AMX_TILES_H_
 #define QUANTD_FORWARD_AMX_TILES_H_
 

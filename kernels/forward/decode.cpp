@@ -34,17 +34,6 @@ void WidenBlocks(const uint8_t* __restrict codes, const float* __restrict scales
 
 }  // namespace
 
-uint16_t LargestHalf(const uint8_t* weights, size_t count) {
-  uint16_t largest = 0;
-  for (size_t i = 0; i < count; ++i) {
-    uint16_t bits;
-    __builtin_memcpy(&bits, weights + 2 * i, sizeof bits);
-    const uint16_t magnitude = bits & 0x7FFF;
-    largest = magnitude > largest ? magnitude : largest;
-  }
-  return largest;
-}
-
 void WidenEightBits(const uint8_t* __restrict codes, size_t count, float factor,
                     float* __restrict into) {
   for (size_t i = 0; i < count; ++i) {
@@ -72,8 +61,7 @@ void Narrow(const float* __restrict values, size_t count, uint16_t* __restrict i
     const uint32_t bits = BitsOf(values[i]);
     const auto size = static_cast<int32_t>(bits & 0x7FFFFFFF);
     const uint32_t half = size < 0x7F800000 ? 0x7FFF + (bits >> 16 & 1) : 0;
-    const uint32_t kept = size < (127 - 55) << 23 ? 0 : UINT32_MAX;
-    into[i] = static_cast<uint16_t>(((bits + half) & kept) >> 16);
+    into[i] = static_cast<uint16_t>((bits + half) >> 16);
   }
 }
 

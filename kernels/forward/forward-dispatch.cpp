@@ -10,19 +10,12 @@
 #include "dispatch.h"
 #include "simd/fp-environment.h"
 #include "forward/integer-self-test.h"
-#include "forward/matmul-self-test.h"
 #include "stopwatch.h"
 
 namespace quantd {
 namespace {
 
 const ForwardKernels* const kFastestFirst[] = {
-#if defined(QUANTD_HAVE_AMX)
-    &amx::kForward,
-#endif
-#if defined(QUANTD_HAVE_AVX512BF16)
-    &avx512bf16::kForward,
-#endif
 #if defined(QUANTD_HAVE_AVX512)
     &avx512::kForward,
 #endif
@@ -101,9 +94,8 @@ Race RaceMatmuls(const MatmulKernel& first, const MatmulKernel& second, size_t t
   constexpr int kWorkItems = 7;
   const FpEnvironment controlled;
   std::vector<float> x(tokens * kColumns, 1.0f);
-  std::vector<float> w(kRows * kColumns, 1.0f);
-  std::vector<uint8_t> weights(w.size() * 2);
-  StoreWeights(WeightType::kBF16, w.data(), w.size(), weights.data());
+  constexpr uint8_t kWeightByte = 0x3F;
+  const std::vector<uint8_t> weights(kRows * kColumns * 2, kWeightByte);
   std::vector<const float*> rows;
   for (size_t t = 0; t < tokens; ++t) rows.push_back(x.data() + t * kColumns);
   std::vector<float> into(tokens * kRows);
@@ -125,17 +117,7 @@ Race RaceMatmuls(const MatmulKernel& first, const MatmulKernel& second, size_t t
   return race;
 }
 
-// `better` if it is correct and faster than `plain`. Some cores take one vdpbf16ps in the time of
-// four fused steps, and may share the AMX unit, so that having the instruction says nothing.
-const ForwardKernels* ChooseMatmuls(const ForwardKernels* plain, const ForwardKernels* better) {
-  if (plain == nullptr || better == nullptr) return plain;
-  if (RunMatmulSelfTest(*better) != nullptr) return plain;
-  const Race race =
-      RaceMatmuls(plain->MatmulFor(WeightType::kBF16), better->MatmulFor(WeightType::kBF16), 64);
-  return race.second < race.first ? better : plain;
-}
-
-// Matrix instructions are not faster than dot products on every core either.
+// Matrix instructions are not faster than dot products on every core.
 const IntegerKernels* ChooseIntegers(const IntegerKernels* plain, const char* isa) {
   // With fewer tokens, rounding the weights would take most of the time.
   constexpr size_t kRaceTokens = 288;
@@ -153,11 +135,7 @@ const IntegerKernels* ChooseIntegers(const IntegerKernels* plain, const char* is
 
 // The table of the fastest set of this CPU, with all that the CPU has beyond it.
 ForwardKernels ChooseBest(const char* isa) {
-  const ForwardKernels* plain = FindForward(isa);
-  if (strcmp(isa, "avx512") == 0) {
-    plain = ChooseMatmuls(ChooseMatmuls(plain, FindForward("avx512bf16")), FindForward("amx"));
-  }
-  ForwardKernels best = *plain;
+  ForwardKernels best = *FindForward(isa);
   best.integers = ChooseIntegers(best.integers, isa);
   return best;
 }

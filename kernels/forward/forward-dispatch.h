@@ -8,17 +8,15 @@
 
 namespace quantd {
 
-// The table that goes with the kernels called `isa`: for avx512, amx or avx512bf16 where the CPU
-// has it, its matmuls pass their self-test and are the fastest ones, which the first call finds out
-// in a few milliseconds. The CPU's fastest set also gets the fastest integer upgrade that passes its
-// self-test; a slower one that is asked for stays plain. Null when it was not built or does not run here.
+// Returns the table that goes with the kernels called `isa`, or null if it was not built or does not run
+// here. The CPU's fastest set also gets the fastest integer upgrade that passes its self-test, which
+// the first call finds in a few milliseconds. A slower set that is asked for stays plain.
 const ForwardKernels* PickForward(const char* isa);
 
 // The integer kernels with dot products or matrix instructions that go with a set and run here.
 std::vector<const IntegerKernels*> ListIntegerUpgrades(const char* isa);
 
-// The table of exactly this name; null as above. `avx512` is the one that does without bfloat16
-// instructions.
+// Returns the table of this name without an upgrade, or null as above.
 const ForwardKernels* FindForward(const char* name);
 
 // Every table that was built and that this CPU supports, fastest first, null-terminated.

@@ -211,8 +211,8 @@ void HashLogSum(const ForwardKernels& kernels, ForwardSamples& samples, Digest& 
 
 // Every matmul shape with whole tiles and a remainder.
 void HashMatmuls(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest,
-                  WeightType type, const Spread& spread) {
-  const MatmulKernel& matmuls = kernels.MatmulFor(type);
+                 const Spread& spread) {
+  const MatmulKernel& matmuls = *kernels.float_matmul;
   for (const size_t tokens : {1, 3, 33}) {
     for (const size_t columns : {1, 6, 67}) {
       constexpr size_t kRows = 13;
@@ -225,41 +225,17 @@ void HashMatmuls(const ForwardKernels& kernels, ForwardSamples& samples, Digest&
       uint8_t* const into = packed.data() + (64 - reinterpret_cast<uintptr_t>(packed.data()) % 64);
       matmuls.pack(rows.data(), tokens, columns, into);
       Floats out(tokens * stride, 0.0f);
-      const size_t count = kRows * columns;
-      const auto multiply = [&](const void* weights, size_t bytes) {
-        matmuls.multiply(into, tokens, columns, static_cast<const uint8_t*>(weights),
-                          columns * bytes, kRows, out.data(), stride);
-      };
-      if (type == WeightType::kF32) {
-        multiply(samples.Numbers(count, spread).data(), 4);
-      } else if (type == WeightType::kF16) {
-        multiply(samples.Halves(count).data(), 2);
-      } else {
-        const std::vector<uint16_t> weights = samples.Bfloat16s(count, spread);
-        std::vector<uint16_t> flushed(count);
-        const uint8_t* const from = reinterpret_cast<const uint8_t*>(weights.data());
-        const uint8_t needs = kernels.needs_flush(from, count) ? 1 : 0;
-        kernels.flush(from, count, reinterpret_cast<uint8_t*>(flushed.data()));
-        digest.Add(&needs, 1);
-        multiply(flushed.data(), 2);
-      }
+      const Floats weights = samples.Numbers(kRows * columns, spread);
+      matmuls.multiply(into, tokens, columns, reinterpret_cast<const uint8_t*>(weights.data()),
+                       columns * sizeof(float), kRows, out.data(), stride);
       digest.Add(out);
     }
   }
 }
 
 void HashMatmulF32(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  HashMatmuls(kernels, samples, digest, WeightType::kF32, kUsual);
-  HashMatmuls(kernels, samples, digest, WeightType::kF32, {40, 45});
-}
-
-void HashMatmulF16(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  HashMatmuls(kernels, samples, digest, WeightType::kF16, kUsual);
-}
-
-void HashMatmulBF16(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  HashMatmuls(kernels, samples, digest, WeightType::kBF16, kUsual);
-  HashMatmuls(kernels, samples, digest, WeightType::kBF16, kTiny);
+  HashMatmuls(kernels, samples, digest, kUsual);
+  HashMatmuls(kernels, samples, digest, {40, 45});
 }
 
 void HashLimited(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
@@ -376,9 +352,6 @@ void HashDecode(const ForwardKernels& kernels, ForwardSamples& samples, Digest& 
     std::vector<uint16_t> halves(values.size());
     kernels.narrow(values.data(), values.size(), halves.data());
     digest.Add(halves);
-    const uint16_t largest =
-        kernels.largest_half(reinterpret_cast<const uint8_t*>(halves.data()), halves.size());
-    digest.Add(&largest, 1);
   }
 }
 
@@ -400,8 +373,6 @@ const Operation kOperations[] = {
     {"squares", HashSquares},
     {"log-sum", HashLogSum},
     {"product F32", HashMatmulF32},
-    {"product F16", HashMatmulF16},
-    {"product BF16", HashMatmulBF16},
     {"sigmoid", HashGate<Activation::kSigmoid>},
     {"clamped", HashGate<Activation::kClamped>},
     {"sinks", HashSinks},

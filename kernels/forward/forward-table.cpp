@@ -7,16 +7,11 @@
 
 namespace quantd::QUANTD_ISA {
 
-using namespace QUANTD_BASE_ISA;
-
 // Constant, so that no code of this instruction set runs before it is asked for.
 constinit const ForwardKernels kForward = {
     .isa = QUANTD_TEXT(QUANTD_ISA),
-    .matmuls = {&kF32Matmuls, &kF16Matmuls, &kBf16Matmuls},
-    .integers = &QUANTD_BASE_ISA::kIntegers,
-    .needs_flush = NeedsFlush,
-    .flush = Flush,
-    .largest_half = LargestHalf,
+    .float_matmul = &kFloatMatmul,
+    .integers = &kIntegers,
     .widen_eight_bits = WidenEightBits,
     .widen_four_bits = WidenFourBits,
     .narrow = Narrow,

@@ -17,7 +17,7 @@ namespace quantd {
 enum class WeightType : uint32_t { kF32, kF16, kBF16 };
 constexpr uint32_t kWeightTypes = 3;
 
-// What a matmul computes in: the mode of §6 that goes with its weights, or integers, §18.
+// What a matmul computes in: binary32, §6, or integers, §18.
 enum class Precision : uint32_t { kFloat, kI8, kI16 };
 
 // The matmul of one precision and one type of weights.
@@ -30,8 +30,7 @@ struct MatmulKernel {
   size_t (*packed_bytes)(size_t tokens, size_t columns);
   // rows[t] is where token t's numbers are: gathered for the experts. `into` is aligned to 64.
   void (*pack)(const float* const* rows, size_t tokens, size_t columns, uint8_t* into);
-  // into[t * stride + n] for n < count: weights (count, columns), back to back at `row_bytes`. Mode
-  // B assumes that no weight is below 2^-55 except 0: see FlushRows.
+  // into[t * stride + n] for n < count: weights (count, columns), back to back at `row_bytes`.
   void (*multiply)(const uint8_t* packed, size_t tokens, size_t columns, const uint8_t* weights,
                    size_t row_bytes, size_t count, float* into, size_t stride);
   // Above 1 where each call converts its weights: a caller should then pass this many times a few
@@ -198,20 +197,14 @@ struct ScanHead {
 
 struct ForwardKernels {
   const char* isa;
-  // Indexed by WeightType; mode B for kBF16, mode A for the others. Pointers, so that the table is
-  // a constant: code that fills it would run on CPUs without the instruction set.
-  const MatmulKernel* matmuls[kWeightTypes];
+  // These are pointers, so that the table is a constant: code that fills it would run on CPUs
+  // without the instruction set.
+  const MatmulKernel* float_matmul;  // It takes only weights in F32.
   const IntegerKernels* integers;
-  const MatmulKernel& MatmulFor(WeightType type, Precision precision = Precision::kFloat) const {
-    const auto index = static_cast<uint32_t>(type);
-    return precision == Precision::kFloat ? *matmuls[index] : integers->In(precision).matmuls[index];
+  const MatmulKernel& MatmulFor(WeightType type, Precision precision) const {
+    if (precision == Precision::kFloat) return *float_matmul;
+    return integers->In(precision).matmuls[static_cast<uint32_t>(type)];
   }
-
-  // Whether some bfloat16 weight is below 2^-55 and not 0, §6; and the rows with those as +0.
-  bool (*needs_flush)(const uint8_t* weights, size_t count);
-  void (*flush)(const uint8_t* weights, size_t count, uint8_t* into);
-  // The largest magnitude of some bfloat16 weights, as its bits.
-  uint16_t (*largest_half)(const uint8_t* weights, size_t count);
 
   // An expert's weights are decoded for every hundred or so tokens, which would take longer than
   // its matmuls in plain code. These give what ReadRows of stored-rows.h gives, §6.
@@ -219,7 +212,7 @@ struct ForwardKernels {
   // Blocks of 32 numbers in 16 bytes, neighbours in one byte.
   void (*widen_four_bits)(Nibbles nibbles, const uint8_t* codes, const float* scales, size_t blocks,
                           float* into);
-  // To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. Non-finite values stay so.
+  // Rounds to bfloat16, nearest even. Non-finite values stay so.
   void (*narrow)(const float* values, size_t count, uint16_t* into);
 
   // RMSNorm, §5, over `rows` runs of `width` numbers; from and into may be the same.
@@ -276,8 +269,7 @@ struct ForwardKernels {
   void (*exp_block)(const float* logits, size_t count, float largest, float* into);
 };
 
-// One namespace per instruction set. avx512bf16 and amx differ from avx512 only in the mode B
-// matmul; avxvnni, avx512vnni, amxint8, neondot and neoni8mm have only integer kernels.
+// One namespace per instruction set.
 namespace scalar {
 extern const ForwardKernels kForward;
 extern const IntegerKernels kIntegers;
@@ -295,12 +287,6 @@ extern const IntegerKernels kIntegers;
 }
 namespace avx512vnni {
 extern const IntegerKernels kIntegers;
-}
-namespace avx512bf16 {
-extern const ForwardKernels kForward;
-}
-namespace amx {
-extern const ForwardKernels kForward;
 }
 namespace amxint8 {
 extern const IntegerKernels kIntegers;

@@ -1,12 +1,9 @@
 // The matmul micro-kernel, and the SIMD helpers that it needs beyond lanes.h.
 //
-//   words of weights [row][k] × words of tokens [k][lanes] ──▶ R × V vectors of chains ──▶ rows
+//   weights [row][k] × tokens [k][lanes] ──▶ R × V vectors of chains ──▶ rows
 //
-// A word is what one step takes of one row or token: a binary32 number, or for vdpbf16ps a pair of
-// bfloat16 numbers; nothing here looks into it. A tile keeps R rows × V vectors of tokens in
-// registers while k ascends. A chain that is split in k resumes from its partial value, so a split
-// changes no bit; in mode B, whose chains are short, that number is a sum which is in memory
-// anyway.
+// A tile keeps R rows × V vectors of tokens in registers while k ascends. A chain that is split in k
+// resumes from its partial value, so a split changes no bit. A word is one binary32 number.
 #ifndef QUANTD_FORWARD_MATMUL_TILE_H_
 #define QUANTD_FORWARD_MATMUL_TILE_H_
 
@@ -16,7 +13,7 @@
 #include <array>
 #include <utility>
 
-#include "simd/lanes.h"
+#include "forward/forward-lanes.h"
 
 namespace quantd {
 namespace {
@@ -55,45 +52,6 @@ struct TileShape<16> {
   static constexpr int kGroup = 24;
   static constexpr size_t kDepth = 128;
 };
-
-// ---- one step of a chain ----
-
-// a = fma(w, x, a), with one rounding.
-struct FusedStep {
-  // Words of a chain that a sum takes up, or 0 where one chain is all.
-  static constexpr size_t kChain = 0;
-  QUANTD_LANE static Float<1> Add(Float<1> w, Float<1> x, Float<1> a) {
-    return {__builtin_fmaf(w.v, x.v, a.v)};
-  }
-#if defined(__AVX512F__)
-  QUANTD_LANE static F16x Add(F16x w, F16x x, F16x a) { return {_mm512_fmadd_ps(w.v, x.v, a.v)}; }
-#elif defined(__AVX2__)
-  QUANTD_LANE static F8x Add(F8x w, F8x x, F8x a) { return {_mm256_fmadd_ps(w.v, x.v, a.v)}; }
-#elif defined(__aarch64__) && defined(__ARM_NEON)
-  QUANTD_LANE static F4x Add(F4x w, F4x x, F4x a) { return {vfmaq_f32(a.v, w.v, x.v)}; }
-#endif
-};
-
-// Of a block of mode B its even columns, then the odd ones: a word each.
-struct FusedBlockStep : FusedStep {
-  static constexpr size_t kChain = 16;
-};
-
-// The same where the product is exact, without asking the C library for it.
-struct ExactBlockStep {
-  static constexpr size_t kChain = 16;
-  QUANTD_LANE static Float<1> Add(Float<1> w, Float<1> x, Float<1> a) { return a + w * x; }
-};
-
-#if defined(__AVX512BF16__)
-// Both products of a pair: the upper half, then the lower one.
-struct PairBlockStep {
-  static constexpr size_t kChain = 8;
-  QUANTD_LANE static F16x Add(F16x w, F16x x, F16x a) {
-    return {_mm512_dpbf16_ps(a.v, (__m512bh)w.v, (__m512bh)x.v)};
-  }
-};
-#endif
 
 // ---- W × W transposes ----
 
@@ -266,21 +224,11 @@ QUANTD_LANE void StoreVectors(const Float<W> (&a)[R][V], float* into) {
   }
 }
 
-// a = from + a
-template <int W, int R, int V>
-QUANTD_LANE void AddVectors(const float* from, Float<W> (&a)[R][V]) {
-#pragma GCC unroll 24
-  for (int r = 0; r < R; ++r) {
-#pragma GCC unroll 4
-    for (int v = 0; v < V; ++v) a[r][v] = Float<W>::Load(from + (r * V + v) * W) + a[r][v];
-  }
-}
-
-// The words [k, end) of R rows of TileShape<W>::kDepth words and of V vectors of tokens.
-template <typename Step, int W, int R, int V, bool kFetches>
-QUANTD_LANE void RunWords(const float* weights, const float* tokens, size_t k, size_t end,
+// The first `end` words of R rows of TileShape<W>::kDepth words and of V vectors of tokens.
+template <int W, int R, int V, bool kFetches>
+QUANTD_LANE void RunWords(const float* weights, const float* tokens, size_t end,
                           [[maybe_unused]] Ahead& ahead, Float<W> (&a)[R][V]) {
-  while (k < end) {
+  for (size_t k = 0; k < end;) {
     size_t stop = end;
     if constexpr (kFetches) {
       if (end - k > kAheadWords) stop = k + kAheadWords;
@@ -295,45 +243,23 @@ QUANTD_LANE void RunWords(const float* weights, const float* tokens, size_t k, s
       for (int r = 0; r < R; ++r) {
         const Float<W> w = Float<W>::Set(weights[r * TileShape<W>::kDepth + k]);
 #pragma GCC unroll 4
-        for (int v = 0; v < V; ++v) a[r][v] = Step::Add(w, x[v], a[r][v]);
+        for (int v = 0; v < V; ++v) a[r][v] = Fma(w, x[v], a[r][v]);
       }
     }
   }
 }
 
-// `depth` words, at least one: for mode B those of whole blocks.
-template <typename Step, int W, int R, int V, bool kFetches>
+// `depth` is at least 1.
+template <int W, int R, int V, bool kFetches>
 void RunTile(const float* weights, const float* tokens, size_t depth, const Place& place,
              Ahead ahead) {
   Float<W> a[R][V];
-  if constexpr (Step::kChain == 0) {
-    if (place.begins) {
-      ClearVectors(a);
-    } else {
-      LoadVectors(place.sums, a);
-    }
-    RunWords<Step, W, R, V, kFetches>(weights, tokens, 0, depth, ahead, a);
+  if (place.begins) {
+    ClearVectors(a);
   } else {
-    alignas(64) float even[R * V * W];
-    size_t k = 0;
-    do {
-      const size_t odd = k + Step::kChain;
-      ClearVectors(a);
-      RunWords<Step, W, R, V, kFetches>(weights, tokens, k, odd, ahead, a);
-      StoreVectors(a, even);
-#if defined(__aarch64__) && defined(__clang__)
-      // Clang would keep the even sums in registers, and have too few left for the odd ones.
-      __asm__ volatile("" : "+m"(even));
-#endif
-      ClearVectors(a);
-      RunWords<Step, W, R, V, kFetches>(weights, tokens, odd, odd + Step::kChain, ahead, a);
-      AddVectors(even, a);
-      // The first is added to +0, which changes nothing: no chain is -0.
-      if (k > 0 || !place.begins) AddVectors(place.sums, a);
-      k += 2 * Step::kChain;
-      if (k < depth) StoreVectors(a, place.sums);
-    } while (k < depth);
+    LoadVectors(place.sums, a);
   }
+  RunWords<W, R, V, kFetches>(weights, tokens, depth, ahead, a);
   if (place.ends) return StoreChains<W, R, V>(place, a);
   StoreVectors(a, place.sums);
 }
@@ -341,21 +267,21 @@ void RunTile(const float* weights, const float* tokens, size_t depth, const Plac
 using Tile = void (*)(const float* weights, const float* tokens, size_t depth, const Place& place,
                       Ahead ahead);
 
-template <typename Step, int W, int V, bool kFetches, int... R>
+template <int W, int V, bool kFetches, int... R>
 constexpr std::array<Tile, sizeof...(R)> ListTiles(std::integer_sequence<int, R...>) {
-  return {RunTile<Step, W, R + 1, V, kFetches>...};
+  return {RunTile<W, R + 1, V, kFetches>...};
 }
 
-// The tiles of one step, by their rows less one.
-template <typename Step, int W>
+// The tiles, by their rows less one.
+template <int W>
 struct Tiles {
   using Shape = TileShape<W>;
   static constexpr auto kWide =
-      ListTiles<Step, W, Shape::kVectors, false>(std::make_integer_sequence<int, Shape::kRows>());
+      ListTiles<W, Shape::kVectors, false>(std::make_integer_sequence<int, Shape::kRows>());
   static constexpr auto kWideFetching =
-      ListTiles<Step, W, Shape::kVectors, true>(std::make_integer_sequence<int, Shape::kRows>());
+      ListTiles<W, Shape::kVectors, true>(std::make_integer_sequence<int, Shape::kRows>());
   static constexpr auto kNarrow =
-      ListTiles<Step, W, 1, false>(std::make_integer_sequence<int, Shape::kGroup>());
+      ListTiles<W, 1, false>(std::make_integer_sequence<int, Shape::kGroup>());
 };
 
 }  // namespace

@@ -1,12 +1,6 @@
 #include "forward/matmul.h"
 
-#include <type_traits>
-
-#include "simd/rounding.h"
-#include "forward/matmul-packing.h"
-#if defined(__AMX_BF16__)
-#include "forward/matmul-amx.h"
-#endif
+#include "forward/matmul-tile.h"
 
 namespace quantd::QUANTD_ISA {
 namespace {
@@ -33,24 +27,46 @@ size_t LanesFor(size_t tokens) {
   return tokens - rest + (rest == 0 ? 0 : rest <= W ? W : kPanel);
 }
 
-template <typename Tokens>
 size_t PackedBytes(size_t tokens, size_t columns) {
-  const size_t bytes = LanesFor(tokens) * WordsIn<Tokens>(columns) * sizeof(float);
+  const size_t bytes = LanesFor(tokens) * columns * sizeof(float);
   return (bytes + 63) / 64 * 64;
 }
 
-template <typename Tokens>
+// Reads nothing past the end of a row, of which `left` numbers remain.
+QUANTD_LANE Float<W> LoadPadded(const float* from, size_t left) {
+  if (left >= W) return Float<W>::Load(from);
+  alignas(64) float rest[W] = {};
+  memcpy(rest, from, left * sizeof(float));
+  return Float<W>::Load(rest);
+}
+
+// Packs at most W tokens into a panel that is `lanes` wide; missing tokens are zeros.
+void PackVector(const float* const* rows, size_t tokens, size_t columns, size_t lanes, float* into) {
+  for (size_t k = 0; k < columns; k += W) {
+    Float<W> square[W];
+#pragma GCC unroll 16
+    for (size_t l = 0; l < W; ++l) {
+      square[l] = l < tokens ? LoadPadded(rows[l] + k, columns - k) : Float<W>::Set(0.0f);
+    }
+    Transpose(square);
+#pragma GCC unroll 16
+    for (size_t i = 0; i < W; ++i) {
+      if (k + i >= columns) break;
+      square[i].Store(into + (k + i) * lanes);
+    }
+  }
+}
+
 void Pack(const float* const* rows, size_t tokens, size_t columns, uint8_t* into) {
-  const size_t words = WordsIn<Tokens>(columns);
   float* panel = reinterpret_cast<float*>(into);
   for (size_t t = 0; t < tokens; t += kPanel) {
     const size_t left = tokens - t;
     const size_t lanes = left <= W ? W : kPanel;
     for (size_t first = 0; first < lanes; first += W) {
       const size_t here = left <= first ? 0 : left - first < W ? left - first : W;
-      PackVector<Tokens, W>(rows + t + first, here, columns, lanes, panel + first);
+      PackVector(rows + t + first, here, columns, lanes, panel + first);
     }
-    panel += lanes * words;
+    panel += lanes * columns;
   }
 }
 
@@ -106,10 +122,9 @@ struct Fetched {
 };
 
 // The rows of a block, whose words are laid out, by the tokens [begin, end).
-template <typename Step>
 void MultiplyBlock(const Request& request, const Block& block, const float* words, size_t begin,
                    size_t end, float* sums, Fetched fetched) {
-  using Set = Tiles<Step, W>;
+  using Set = Tiles<W>;
   const size_t tiles = (block.rows + Shape::kRows - 1) / Shape::kRows;
   const auto& wide = fetched.run == 0 ? Set::kWide : Set::kWideFetching;
   fetched.Divide((end - begin + kPanel - 1) / kPanel, tiles, block.count);
@@ -157,13 +172,10 @@ size_t CutLength(size_t words) {
 }
 
 // The order in which a matmul goes through memory, and its scratch buffers.
-template <typename Step, typename Tokens, typename Weights>
 class Matmul {
  public:
-  Matmul(const Request& request, size_t columns, const uint8_t* weights, size_t row_bytes,
-          size_t rows)
+  Matmul(const Request& request, const uint8_t* weights, size_t row_bytes, size_t rows)
       : request_(request),
-        columns_(columns),
         weights_(weights),
         row_bytes_(row_bytes),
         rows_(rows),
@@ -188,19 +200,19 @@ class Matmul {
       const Block block = {row, end - row < Shape::kGroup ? end - row : Shape::kGroup, first,
                            left < cut_ ? left : cut_};
       for (size_t r = 0; r < block.rows; ++r) {
-        Weights::Fill(weights_ + (row + r) * row_bytes_ + ByteOf(first),
-                      BytesOf(block) / Weights::kBytes, words_ + r * kDepth);
+        memcpy(words_ + r * kDepth, weights_ + (row + r) * row_bytes_ + ByteOf(first),
+               ByteOf(block.count));
       }
       const Fetched fetched = together_ > Shape::kGroup ? FetchedOf(block, begin, end)
                                                         : FetchedOf(block);
-      MultiplyBlock<Step>(request_, block, words_, begin_, end_,
+      MultiplyBlock(request_, block, words_, begin_, end_,
                           sums_ + (row - begin) * kTokensMax, fetched);
     }
   }
 
   // The rows of the next block, whose first one and first word these are.
   Fetched FetchedRows(const Block& block, uintptr_t first) const {
-    return {0, 0, 0, first, row_bytes_, Shape::kGroup, BytesOf(block), 0, 0};
+    return {0, 0, 0, first, row_bytes_, Shape::kGroup, ByteOf(block.count), 0, 0};
   }
 
   // Where the tokens stay cached.
@@ -227,19 +239,12 @@ class Matmul {
     return fetched;
   }
 
-  static size_t ByteOf(size_t word) { return word * Tokens::kColumns * Weights::kBytes; }
-  // Of each row of a block.
-  size_t BytesOf(const Block& block) const {
-    const size_t left = columns_ * Weights::kBytes - ByteOf(block.first);
-    const size_t wide = ByteOf(block.count);
-    return left < wide ? left : wide;
-  }
+  static size_t ByteOf(size_t word) { return word * sizeof(float); }
   uintptr_t At(size_t row, size_t word) const {
     return reinterpret_cast<uintptr_t>(weights_) + row * row_bytes_ + ByteOf(word);
   }
 
   const Request request_;
-  const size_t columns_;
   const uint8_t* const weights_;
   const size_t row_bytes_;
   const size_t rows_;
@@ -251,67 +256,18 @@ class Matmul {
   alignas(64) float sums_[kRowsTogether * kTokensMax];
 };
 
-template <typename Step, typename Tokens, typename Weights>
 void Multiply(const uint8_t* packed, size_t tokens, size_t columns, const uint8_t* weights,
               size_t row_bytes, size_t count, float* into, size_t stride) {
-  const Request request = {reinterpret_cast<const float*>(packed), tokens,
-                           WordsIn<Tokens>(columns), into, stride};
-  Matmul<Step, Tokens, Weights> matmul(request, columns, weights, row_bytes, count);
+  const Request request = {reinterpret_cast<const float*>(packed), tokens, columns, into, stride};
+  Matmul matmul(request, weights, row_bytes, count);
   for (size_t t = 0; t < tokens; t += kTokensMax) {
     matmul.Multiply(t, tokens - t < kTokensMax ? tokens : t + kTokensMax);
   }
 }
 
-#if defined(__AMX_BF16__)
-using ModeBTokens = BlockTokens;
-constexpr auto kMultiplyModeB = MultiplyBlocks;
-#elif defined(__AVX512BF16__)
-using ModeBTokens = PairTokens;
-constexpr auto kMultiplyModeB = Multiply<PairBlockStep, PairTokens, PairWeights>;
-#else
-using ModeBTokens = RoundedTokens;
-using ModeBStep = std::conditional_t<W == 1, ExactBlockStep, FusedBlockStep>;
-constexpr auto kMultiplyModeB = Multiply<ModeBStep, RoundedTokens, Bf16Weights>;
-#endif
-
-// 2^-55 as the upper half of a float.
-constexpr uint16_t kFlushBelowHalf = 0x2400;
-
 }  // namespace
 
-// Constants, so that no code of this instruction set runs before it is asked for.
-#if !defined(__AVX512BF16__)
-constinit const MatmulKernel kF32Matmuls = {kPanel, kRowsAtATime, PackedBytes<PlainTokens>,
-                                         Pack<PlainTokens>,
-                                         Multiply<FusedStep, PlainTokens, F32Weights>};
-constinit const MatmulKernel kF16Matmuls = {kPanel, kRowsAtATime, PackedBytes<PlainTokens>,
-                                         Pack<PlainTokens>,
-                                         Multiply<FusedStep, PlainTokens, F16Weights>};
-#endif
-constinit const MatmulKernel kBf16Matmuls = {kPanel, kRowsAtATime, PackedBytes<ModeBTokens>,
-                                          Pack<ModeBTokens>, kMultiplyModeB};
-
-bool NeedsFlush(const uint8_t* weights, size_t count) {
-  // In pieces, so that the first hit ends the search and the inner loop stays vectorized.
-  constexpr size_t kPiece = 4096;
-  for (size_t begin = 0; begin < count; begin += kPiece) {
-    const size_t end = count - begin < kPiece ? count : begin + kPiece;
-    uint16_t found = 0;
-    for (size_t i = begin; i < end; ++i) {
-      const uint16_t magnitude = LoadU16(weights + 2 * i) & 0x7FFF;
-      // 0 becomes the largest number.
-      found |= static_cast<uint16_t>(magnitude - 1) < kFlushBelowHalf - 1 ? 1 : 0;
-    }
-    if (found != 0) return true;
-  }
-  return false;
-}
-
-void Flush(const uint8_t* weights, size_t count, uint8_t* into) {
-  for (size_t i = 0; i < count; ++i) {
-    const uint16_t weight = LoadU16(weights + 2 * i);
-    StoreU16(into + 2 * i, (weight & 0x7FFF) < kFlushBelowHalf ? 0 : weight);
-  }
-}
+// A constant, so that no code of this instruction set runs before it is asked for.
+constinit const MatmulKernel kFloatMatmul = {kPanel, kRowsAtATime, PackedBytes, Pack, Multiply};
 
 }  // namespace quantd::QUANTD_ISA

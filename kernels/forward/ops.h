@@ -4,9 +4,8 @@
 #define QUANTD_FORWARD_OPS_H_
 
 #include "forward/forward.h"
-#include "forward/matmul.h"
 
-namespace quantd::QUANTD_BASE_ISA {
+namespace quantd::QUANTD_ISA {
 
 // row-ops.cpp
 void Norm(const float* from, size_t from_stride, size_t rows, size_t width, const float* weight,
@@ -41,7 +40,6 @@ void Delta(const DeltaHead& head);
 void Scan(const ScanHead& head);
 
 // decode.cpp
-uint16_t LargestHalf(const uint8_t* weights, size_t count);
 void WidenEightBits(const uint8_t* codes, size_t count, float factor, float* into);
 void WidenFourBits(Nibbles nibbles, const uint8_t* codes, const float* scales, size_t blocks,
                    float* into);
@@ -51,6 +49,6 @@ void Narrow(const float* values, size_t count, uint16_t* into);
 size_t AttentionScratch(size_t keys, size_t width, size_t relative_width);
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch);
 
-}  // namespace quantd::QUANTD_BASE_ISA
+}  // namespace quantd::QUANTD_ISA
 
 #endif

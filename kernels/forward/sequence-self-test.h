@@ -26,7 +26,7 @@ constexpr Spread kEven = {126, 2};
 constexpr Spread kSmall = {90, 20};
 // Squares of these are infinite.
 constexpr Spread kHuge = {200, 40};
-// Below and above the 2^-55 of mode B.
+// Products of these are close to subnormal.
 constexpr Spread kTiny = {62, 20};
 // Of queries and keys: scores of about the same size, of which many count; or one counts alone.
 constexpr Spread kBlunt = {122, 6};

@@ -131,8 +131,6 @@ namespace {
 #define QUANTD_WIDTH_OF_avxvnni 8
 #define QUANTD_WIDTH_OF_avx512 16
 #define QUANTD_WIDTH_OF_avx512vnni 16
-#define QUANTD_WIDTH_OF_avx512bf16 16
-#define QUANTD_WIDTH_OF_amx 16
 #define QUANTD_WIDTH_OF_amxint8 16
 #define QUANTD_WIDTH_OF_neon 4
 #define QUANTD_WIDTH_OF_neondot 4

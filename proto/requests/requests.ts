@@ -117,7 +117,7 @@ export const calibrationRequest = z.strictObject({
   /** Whether to collect the Gram matrices that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
   /**
-   * Whether matmuls are in integers (kernels/DET-1.md §18), and a blended text gives excerpts of all its samples.
+   * Whether a blended text gives excerpts of all its samples.
    * The daemon sets it for mixes and refined outputs.
    */
   quick: z.literal(true).optional(),

@@ -37,7 +37,6 @@ import {
   type Ticketed,
 } from './kernels.ts';
 
-/** `isa` may also be avx512bf16 or amx, which replace avx512 if the CPU has them. */
 interface ForwardOptions extends KernelOptions {
   readonly planRegisters: PlanRegisters;
 }

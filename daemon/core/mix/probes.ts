@@ -7,7 +7,7 @@
 import { type Calibration, GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { type Category, categoryOf, isOfExperts, layerOf } from '../models/categories.ts';
-import type { ScoreArithmetic } from '../models/forward/description.ts';
+import type { CountedPositions } from '../models/forward/description.ts';
 
 export interface Probe {
   /** Such as `values`; for a tensor outside of the layers its name. */
@@ -21,7 +21,7 @@ export interface Probe {
 export const PROBE_TOKENS = 32;
 /** And of those from which a search estimates the importance. */
 export const SHORT_PASS_TOKENS: number = 4 * PROBE_TOKENS;
-export const PROBE_ARITHMETIC: ScoreArithmetic = { precision: 'I8', firstScored: 8 };
+export const PROBE_POSITIONS: CountedPositions = { firstScored: 8 };
 /** A few tokens would decide so short a probe, so it ignores this share of them, the most divergent. */
 export const TRIMMED_SHARE = 0.2;
 // In the layers. With more, the search would take longer than computing the imatrix on the default text.

@@ -122,7 +122,7 @@ export interface Weight {
   readonly probeGain?: number;
   /** Set if it is stored as FP8. */
   readonly scaling?: Scaling;
-  /** A BF16 GGUF holds it in F32, so that it is multiplied in mode A whatever `type` is. */
+  /** A BF16 GGUF holds it in F32, so it is multiplied in binary32 whatever the precision of its layer. */
   readonly isKeptF32: boolean;
   /** Elements per dimension, fastest first: columns, rows, matrices. */
   readonly shape: readonly number[];

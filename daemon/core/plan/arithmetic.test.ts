@@ -36,7 +36,7 @@ test('the gemma4 arithmetic digests are unchanged, so cached imatrices stay usab
 test('the arithmetic digest depends on used kernels, steps and RoPE angles, but not unused kernels', () => {
   const forward = forwardIn('tiny-gemma4-e');
   const other = 'f'.repeat(64);
-  const changed = { ...own, 'product BF16': other };
+  const changed = { ...own, 'product I8': other };
   const unused = { ...own, route: other, silu: other };
   expect(nameOf(forward, unused)).toBe(nameOf(forward));
   expect(nameOf(forward, changed)).not.toBe(nameOf(forward));

@@ -46,7 +46,7 @@ describe('the operations of a measurement', () => {
     const { layers } = measuredModel(forward, 64, { perplexity, output: false });
     return [...usedOperations(forward, layers)].sort();
   };
-  const dense = ['attention', 'elements', 'gelu', 'norm', 'product BF16', 'rotate', 'squares'];
+  const dense = ['attention', 'elements', 'gelu', 'norm', 'product I8', 'rotate', 'squares'];
 
   test('depend on the model and the request, and all have self-tests', async () => {
     expect(await used('tiny-gemma4-e', false)).toEqual(dense);

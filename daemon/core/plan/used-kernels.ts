@@ -102,7 +102,7 @@ function testsOf(
 ): string[] {
   const matmul = (tensor: TensorName): string => {
     const weight = weights.get(tensor);
-    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (precision ?? weight.type)}`;
+    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (precision ?? 'F32')}`;
   };
   switch (operation.kind) {
     case 'norm':

@@ -111,11 +111,10 @@ export function referenceBytes({ passes, scoring, scoreChunks }: RunSpec): numbe
   const head = pass.layers.at(-1)?.sourceBytes ?? 0;
   if (score === undefined) return head;
   const reads = pass.forward.head.reads.slice(0, 1);
-  if (scoring.arithmetic.firstScored === undefined)
-    return head + stateBytes(reads, score.tokens / 2);
+  if (scoring.counted.firstScored === undefined) return head + stateBytes(reads, score.tokens / 2);
   // Such a score has half a group by default, which takes the space of a whole one.
   const chunks = GROUP_CHUNKS * Math.ceil(score.chunks / GROUP_CHUNKS);
-  const { tokens } = countedOf({ ...score.model, ...scoring.arithmetic });
+  const { tokens } = countedOf({ ...score.model, ...scoring.counted });
   return head + stateBytes(reads, chunks * tokens);
 }
 

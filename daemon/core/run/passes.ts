@@ -11,26 +11,21 @@ import {
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
-import {
-  countSkippedTokens,
-  PROBE_ARITHMETIC,
-  probesOf,
-  SHORT_PASS_TOKENS,
-  searchTokens,
-} from '../mix/probes.ts';
+import { countSkippedTokens, probesOf, SHORT_PASS_TOKENS, searchTokens } from '../mix/probes.ts';
 import { mayBeQuantized } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import {
+  CALIBRATION_PRECISION,
   headOptionsOf,
   type MeasuredModel,
   measuredModel,
 } from '../models/forward/measured-model.ts';
-import type { Forward } from '../models/forward.ts';
+import type { Forward, IntegerPrecision } from '../models/forward.ts';
 import { weightBytes } from '../plan/layer-source.ts';
 import { layerCosts } from '../schedule/layer-costs.ts';
 import type { LayerCost } from '../schedule/stages.ts';
 import { whyNotScored } from '../score/comparable.ts';
-import { inIntegers, inPrecision } from '../score/precision.ts';
+import { inIntegers, PROBE_PRECISION, SCORE_PRECISION } from '../score/precision.ts';
 import { type ScoreSettings, scoredChunks } from '../score/score-settings.ts';
 import type { SourceModel } from './outputs.ts';
 
@@ -74,17 +69,19 @@ export function planPasses(
 }
 
 export function planPass(
-  forward: Forward,
+  plain: Forward,
   whole: Model,
   text: CalibrationRequest,
   chunks: number,
+  precision: IntegerPrecision = CALIBRATION_PRECISION,
 ): PassSpec {
+  const forward = inIntegers(precision, plain);
   const model = measuredModel(forward, text.ctx, headOptionsOf(text, forward));
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
   const bytes = model.layers.map(({ weights }) => weightBytes(weights, tensors));
   const layers = layerCosts(model, bytes);
   return {
-    forward: text.quick ? inIntegers('I8', forward) : forward,
+    forward,
     model,
     layers,
     chunks,
@@ -95,8 +92,7 @@ export function planPass(
 
 function planSearch({ model, whole, loadForward }: SourceModel): SearchSpec {
   const text = calibrationRequest.parse({ ppl: true, ctx: SHORT_PASS_TOKENS });
-  const forward = inPrecision(PROBE_ARITHMETIC.precision, loadForward());
-  const pass = planPass(forward, whole, text, GROUP_CHUNKS);
+  const pass = planPass(loadForward(), whole, text, GROUP_CHUNKS, PROBE_PRECISION);
   const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, model.shape));
   const names = matrices.map(({ name }) => name);
   const probes = probesOf(names);
@@ -115,8 +111,7 @@ function planScore(
   if (whyNotScored(whole) !== undefined) return undefined;
   try {
     const text = calibrationRequest.parse({ ppl: true });
-    const forward = inPrecision(scoring.arithmetic.precision, loadForward());
-    return planPass(forward, whole, text, scoredChunks(scoring, chunks));
+    return planPass(loadForward(), whole, text, scoredChunks(scoring, chunks), SCORE_PRECISION);
   } catch (error) {
     // The run goes without scores then, and says why.
     if (error instanceof FaultError) return undefined;

@@ -24,7 +24,14 @@ import type {
 } from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 import { peakList } from './peaks.ts';
-import { inPrecision, roundingInput, withProbeGain, withWeights } from './precision.ts';
+import {
+  inIntegers,
+  PROBE_PRECISION,
+  roundingInput,
+  SCORE_PRECISION,
+  withProbeGain,
+  withWeights,
+} from './precision.ts';
 
 /**
  * In a file's pass, the prefix of the names of the source's tensor and files. No path inside a source starts
@@ -59,18 +66,17 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
   }
   const chunk = { positions, firstScored: pass.firstScored };
   if (pass.kind === 'probe') {
-    const forward = withProbeGain(inPrecision(pass.precision, plain));
+    const forward = withProbeGain(inIntegers(PROBE_PRECISION, plain));
     return probingPass({ forward, tensors, fileDigests }, chunk, pass.probes);
   }
   if (pass.kind === 'reference') {
-    const forward = inPrecision(pass.precision, plain);
+    const forward = inIntegers(SCORE_PRECISION, plain);
     return { forward, model: scoredModel(forward, chunk), tensors, fileDigests };
   }
   const { forward: other, ...source } = referenceOf(pass.against);
-  const { precision, roundsActivations } = pass;
-  const forward = inPrecision(
-    precision,
-    roundsActivations ? withWeights(plain, roundingInput) : plain,
+  const forward = inIntegers(
+    SCORE_PRECISION,
+    pass.roundsActivations ? withWeights(plain, roundingInput) : plain,
   );
   const { weight } = lossOf(other.head);
   const matrix = source.tensors.get(weight);

@@ -1,22 +1,11 @@
 /** Sets the arithmetic of the matmuls in the passes of a search or a score. */
 
 import { blockTypes } from '../gguf/block-types.ts';
-import { isIntegerPrecision, type Precision } from '../models/forward/description.ts';
 import type { Forward, IntegerPrecision, Layer, Weight } from '../models/forward.ts';
 
-/** Matmuls with BF16 round their inputs, and those with blocks do not: so a pass computes all in one way. */
-export function inPrecision(precision: Precision, forward: Forward): Forward {
-  if (isIntegerPrecision(precision)) {
-    // A probe can round only weights that count as F32 or BF16.
-    const widened = withWeights(forward, (weight) =>
-      weight.type === 'F16' ? countedAs('F32', weight) : weight,
-    );
-    return inIntegers(precision, widened);
-  }
-  return withWeights(forward, (weight) =>
-    weight.type === 'BF16' ? countedAs('F32', weight) : weight,
-  );
-}
+/** A score must resolve the error of a Q8_0, which is smaller than the noise of I8. */
+export const SCORE_PRECISION: IntegerPrecision = 'I16';
+export const PROBE_PRECISION: IntegerPrecision = 'I8';
 
 export function inIntegers(precision: IntegerPrecision, forward: Forward): Forward {
   const layers = forward.layers.map((layer) => ({ ...layer, precision }));
@@ -27,9 +16,15 @@ export function inIntegers(precision: IntegerPrecision, forward: Forward): Forwa
 export const PROBE_GAIN = 2;
 
 export function withProbeGain(forward: Forward): Forward {
-  const change = (weight: Weight): Weight => ({ ...weight, probeGain: PROBE_GAIN });
+  const change = (weight: Weight): Weight => {
+    // A probe can round only weights that count as F32 or BF16.
+    const widened = weight.type === 'F16' ? countedAs('F32', weight) : weight;
+    return { ...widened, probeGain: PROBE_GAIN };
+  };
   const { embedding, ...changed } = withWeights(forward, change);
-  const lookups = embedding.lookups.map((lookup) => ({ ...lookup, table: change(lookup.table) }));
+  const lookups = embedding.lookups.map(({ table, ...lookup }) => {
+    return { ...lookup, table: { ...table, probeGain: PROBE_GAIN } };
+  });
   return { ...changed, embedding: { ...embedding, lookups } };
 }
 

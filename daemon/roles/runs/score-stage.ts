@@ -76,9 +76,9 @@ async function planReference(run: PassInputs): Promise<WindowTask[]> {
   return await referenceAhead(run, scoreOptions(run), { ...ports, network: ports.network() }, run);
 }
 
-function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'arithmetic'> {
+function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'counted'> {
   const { scoring, scoreChunks } = spec;
-  const { arithmetic, isHuman } = scoring;
+  const { counted, isHuman } = scoring;
   const chunks = scoreChunks && scoredChunks(scoring, scoreChunks);
-  return { text: { chunks, isHuman }, arithmetic };
+  return { text: { chunks, isHuman }, counted };
 }

@@ -7,7 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import type { PassKind, ScoreArithmetic } from '../../core/models/forward/description.ts';
+import type { CountedPositions, PassKind } from '../../core/models/forward/description.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, passOf, resultLayers } from '../../core/score/passes.ts';
@@ -56,7 +56,7 @@ export interface ModelInfo {
 /** What all passes of a search or a score share. */
 export interface Scoring {
   readonly stage: 'search' | 'score';
-  readonly arithmetic: ScoreArithmetic;
+  readonly counted: CountedPositions;
   /** Whether trials are quantized while the other files pass. It needs a single window. */
   readonly overlapsBuilds?: boolean | undefined;
   readonly calibration: Calibration;

@@ -21,11 +21,11 @@ type Probed = ModelInfo & { readonly name: string; readonly source: Source };
 type Probes = readonly (readonly string[])[];
 
 async function prepareProbes(source: Probed, probes: Probes, scoring: Scoring) {
-  const { arithmetic, calibration, ports } = scoring;
+  const { counted, calibration, ports } = scoring;
   const chunks = probes.flatMap(() => calibration.chunks);
   const repeated = { ...scoring, calibration: { ...calibration, chunks } };
-  const plain = await prepareScored(source, scoring, { kind: 'reference', ...arithmetic });
-  const probed = await prepareScored(source, repeated, { kind: 'probe', ...arithmetic, probes });
+  const plain = await prepareScored(source, scoring, { kind: 'reference', ...counted });
+  const probed = await prepareScored(source, repeated, { kind: 'probe', ...counted, probes });
   const id = runId(ports.sha256, ['probes', plain.id, probed.id]);
   return { plain, probed, repeated, id, found: await findChecked(id, ports) };
 }

@@ -49,7 +49,7 @@ type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 export interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
-  readonly arithmetic: Scoring['arithmetic'];
+  readonly counted: Scoring['counted'];
   readonly overlapsBuilds?: Scoring['overlapsBuilds'];
   readonly roundsActivations?: true | undefined;
   /** Set for files that this run has not made, whose headers may be wrong too. */
@@ -80,14 +80,14 @@ export async function scoreFiles(
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { source, files, arithmetic, overlapsBuilds, roundsActivations, comparison } = options;
+  const { source, files, counted, overlapsBuilds, roundsActivations, comparison } = options;
   const { model } = source.described;
   const { calibration, kinds, notices } = await openText(options.text, model, ports, drain);
   for (const notice of notices) report(noticeEvent(notice));
   const steps = new Progress(ports.clock, report);
   const scoring = {
     stage: 'score',
-    arithmetic,
+    counted,
     overlapsBuilds,
     calibration,
     ports,
@@ -96,12 +96,12 @@ export async function scoreFiles(
   } as const;
   const first = await source.use(
     (open) =>
-      prepareScored({ ...source, source: open }, scoring, { kind: 'reference', ...arithmetic }),
+      prepareScored({ ...source, source: open }, scoring, { kind: 'reference', ...counted }),
     false,
   );
   const pass = {
     kind: 'comparison',
-    ...arithmetic,
+    ...counted,
     against: first.description,
     roundsActivations,
   } as const;
@@ -158,7 +158,7 @@ export async function scoreFiles(
 /** Lets the source's pass join an earlier sweep. `scoreFiles` with the same options finds its results. */
 export async function referenceAhead(
   { source, described }: { readonly source: Source; readonly described: DescribedSource },
-  { text, arithmetic }: Pick<ScoreOptions, 'text' | 'arithmetic'>,
+  { text, counted }: Pick<ScoreOptions, 'text' | 'counted'>,
   ports: MeasurePorts,
   { report, drain, homes, windows }: Omit<Scoring['context'], 'progress'>,
 ): Promise<WindowTask[]> {
@@ -168,8 +168,8 @@ export async function referenceAhead(
     const known = { ...(await readModelInfo(described.name, source, described, context)), source };
     const { name, whole } = described;
     const { calibration } = await openText(text, whole, ports, drain);
-    const scoring = { stage: 'score', arithmetic, calibration, ports, steps, context } as const;
-    const pass = { kind: 'reference', ...arithmetic } as const;
+    const scoring = { stage: 'score', counted, calibration, ports, steps, context } as const;
+    const pass = { kind: 'reference', ...counted } as const;
     const prepared = await prepareScored(known, scoring, pass);
     return await referenceTasks({ name, source }, prepared, scoring);
   } catch (error) {

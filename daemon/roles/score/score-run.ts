@@ -12,6 +12,7 @@ import { forwardOf } from '../../core/models/families.ts';
 import { planPass } from '../../core/run/passes.ts';
 import { checkReference } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
+import { SCORE_PRECISION } from '../../core/score/precision.ts';
 import type { Source } from '../../ports/index.ts';
 import {
   type DescribedSource,
@@ -61,7 +62,13 @@ export async function scoreRun(
       if (described.measured === undefined) return { known, windows: singleWindow };
       const text = calibrationRequest.parse({ ppl: true, ctx });
       const allChunks = chunks * Math.max(1, texts.length);
-      const pass = planPass(forwardOf(described.measured()), described.whole, text, allChunks);
+      const pass = planPass(
+        forwardOf(described.measured()),
+        described.whole,
+        text,
+        allChunks,
+        SCORE_PRECISION,
+      );
       return { known, windows: await openPassWindows({ source, described }, pass, ports, context) };
     }, false);
     const source = {
@@ -78,7 +85,7 @@ export async function scoreRun(
         source,
         files: named,
         text,
-        arithmetic: { precision: 'F32' },
+        counted: {},
         roundsActivations,
         comparison,
       },

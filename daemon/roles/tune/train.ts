@@ -184,7 +184,7 @@ async function measureFile(
     }
   }
   if (divergencesOf(states).some(Number.isNaN)) return undefined;
-  const { first } = countedOf({ ...IMPROVED_SCORE.arithmetic, positions: model.positions });
+  const { first } = countedOf({ ...IMPROVED_SCORE.counted, positions: model.positions });
   const scored = states
     .slice(0, text.scored.length)
     .map((numbers, at) => ({ kind: kinds[at] ?? '', numbers: comparedFrom(first, numbers) }));

@@ -82,18 +82,18 @@ async function prepare(run: TuneRun, inputs: TuneInputs, homes: Homes) {
   const { request, ports, report, drain } = run;
   const progress = new Progress(ports.clock, report);
   const context = { report, drain, homes, progress, windows: singleWindow };
-  const arithmetic = { ...IMPROVED_SCORE.arithmetic, firstScored: FIRST_POSITION };
+  const counted = { ...IMPROVED_SCORE.counted, firstScored: FIRST_POSITION };
   const steps = new Progress(ports.clock, report);
   const { calibration } = inputs.text;
-  const scoring: Scoring = { stage: 'score', arithmetic, calibration, ports, steps, context };
+  const scoring: Scoring = { stage: 'score', counted, calibration, ports, steps, context };
   const source = await run.source.use(async (open) => {
     const info = await readModelInfo(run.source.name, open, inputs.source, context);
-    const pass = { kind: 'reference', ...arithmetic } as const;
+    const pass = { kind: 'reference', ...counted } as const;
     return { info, pass: await prepareScored({ ...info, source: open }, scoring, pass) };
   }, false);
   const file = await run.file.use(async (open) => {
     const info = await readModelInfo(run.file.name, open, inputs.file, context);
-    const pass = { kind: 'comparison', ...arithmetic, against: source.pass.description } as const;
+    const pass = { kind: 'comparison', ...counted, against: source.pass.description } as const;
     return {
       info,
       pass: await prepareScored({ ...info, source: open }, scoring, pass, source.pass),

@@ -42,7 +42,7 @@ test('tensors of a GGUF are described one by one, and lie inside its file', () =
   const decode = (change: object) => {
     const header = [{ ...tensor, ...change } as SourceTensor];
     const files = [{ file: 'm.gguf', bytes: 76, digest: 'ab'.repeat(32), header }];
-    const pass = { kind: 'reference', precision: 'F32' } as const;
+    const pass = { kind: 'reference' } as const;
     const config = new TextEncoder().encode('{}');
     return decodeDescription(encodeDescription({ config, files, positions: 1, pass })).checkpoint;
   };

@@ -15,7 +15,6 @@ import { parseTensorHeader } from '../../checkpoint/safetensors.ts';
 import { mergeShards } from '../../checkpoint/shard-index.ts';
 import { blockTypes, isBlockType, rowBytes } from '../../gguf/block-types.ts';
 import { modelFaults } from '../faults.ts';
-import type { IntegerPrecision } from '../forward.ts';
 import type { HeadOptions } from './measured-model.ts';
 
 interface DescribedFile extends SourceFile {
@@ -25,16 +24,8 @@ interface DescribedFile extends SourceFile {
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
-/** The inputs of matmuls. I16 is faster than F32, and nearly as accurate. */
-export type Precision = 'F32' | IntegerPrecision;
-
-export function isIntegerPrecision(value: unknown): value is IntegerPrecision {
-  return value === 'I8' || value === 'I16';
-}
-
 /** What a reference and its comparisons must agree on. */
-export interface ScoreArithmetic {
-  readonly precision: Precision;
+export interface CountedPositions {
   /** The first position of a chunk that counts, if it comes before the middle. */
   readonly firstScored?: number | undefined;
 }
@@ -43,16 +34,19 @@ export interface ScoreArithmetic {
 export type PassKind =
   | { readonly kind: 'imatrix'; readonly head: HeadOptions }
   /** Through a source, to the input of its output matrix. */
-  | (ScoreArithmetic & { readonly kind: 'reference' })
+  | (CountedPositions & { readonly kind: 'reference' })
   /** Through a file, whose logits are compared with those of the source that `against` describes. */
-  | (ScoreArithmetic & {
+  | (CountedPositions & {
       readonly kind: 'comparison';
       readonly against: Uint8Array;
       /** Set if the inputs of quantized weights are rounded to 8 bits, as in llama.cpp on a CPU. */
       readonly roundsActivations?: true | undefined;
     })
   /** Through a source, compared with itself: each group of chunks rounds other tensors. */
-  | (ScoreArithmetic & { readonly kind: 'probe'; readonly probes: readonly (readonly string[])[] });
+  | (CountedPositions & {
+      readonly kind: 'probe';
+      readonly probes: readonly (readonly string[])[];
+    });
 
 export interface PassOptions {
   /** Tokens of a chunk. */
@@ -89,10 +83,8 @@ export function encodeDescription(description: Description): Uint8Array {
   const probes = pass.kind === 'probe' ? pass.probes : undefined;
   const rounds = pass.kind === 'comparison' ? pass.roundsActivations : undefined;
   const model = { config: text(config), files: listed };
-  const integers =
-    'precision' in pass && isIntegerPrecision(pass.precision) ? pass.precision : undefined;
   const first = 'firstScored' in pass ? pass.firstScored : undefined;
-  const scoring = { against, probes, rounds, integers, first };
+  const scoring = { against, probes, rounds, first };
   return encoder.encode(JSON.stringify({ positions, head, ...model, ...scoring }));
 }
 
@@ -136,17 +128,13 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
 }
 
 function readScoring(fields: Record<string, unknown>): PassKind {
-  const { against, probes: listed, rounds, integers, first } = fields;
+  const { against, probes: listed, rounds, first } = fields;
   const probes = listed === undefined ? undefined : readProbes(listed);
-  const precision = isIntegerPrecision(integers) ? integers : 'F32';
-  const arithmetic: ScoreArithmetic = {
-    precision,
-    ...(first !== undefined && { firstScored: readFirst(first) }),
-  };
-  if (probes?.length) return { kind: 'probe', ...arithmetic, probes };
-  if (typeof against !== 'string') return { kind: 'reference', ...arithmetic };
+  const positions = first === undefined ? {} : { firstScored: readFirst(first) };
+  if (probes?.length) return { kind: 'probe', ...positions, probes };
+  if (typeof against !== 'string') return { kind: 'reference', ...positions };
   const rounding = rounds === true && ({ roundsActivations: true } as const);
-  return { kind: 'comparison', ...arithmetic, against: encoder.encode(against), ...rounding };
+  return { kind: 'comparison', ...positions, against: encoder.encode(against), ...rounding };
 }
 
 function readFirst(value: unknown): number {
@@ -171,8 +159,7 @@ function readHead(value: unknown): HeadOptions {
   const moments = value['moments'] === true || undefined;
   const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
   const signed = value['signed'] === true || undefined;
-  const precision = value['precision'] === 'I8' ? 'I8' : undefined;
-  return { perplexity, output, tied, moments, signed, precision };
+  return { perplexity, output, tied, moments, signed };
 }
 
 const empty: JsonObject = {};

@@ -23,6 +23,9 @@ import type {
 import { withAttentionGram } from './attention-gram.ts';
 import { withGram, withSplitDown } from './with-gram.ts';
 
+/** Sums over thousands of tokens average out the noise of the fastest matmul. */
+export const CALIBRATION_PRECISION: IntegerPrecision = 'I8';
+
 export interface MeasuredModel {
   /** Those of the model, then the head where it is measured. */
   readonly layers: readonly Layer[];
@@ -36,7 +39,7 @@ export interface MeasuredModel {
   readonly loss?: { readonly layer: number; readonly register: Register };
   /** Set in a pass of a score: no sums are kept, and the head lists this register for each token that counts. */
   readonly listed?: ActivationRegister;
-  /** As in ScoreArithmetic. */
+  /** As in CountedPositions. */
   readonly firstScored?: number | undefined;
   /** Set if the other layers of such a pass list the peaks of their activations (core/score/peaks.ts). */
   readonly listsPeaks?: true;
@@ -68,8 +71,6 @@ export interface HeadOptions {
   readonly moments?: true;
   /** Signed sums as well as sums of squares, in every layer. */
   readonly signed?: true;
-  /** Of the matmuls and Gram matrices in every layer. */
-  readonly precision?: IntegerPrecision;
 }
 
 export function headOptionsOf(
@@ -78,8 +79,7 @@ export function headOptionsOf(
     processOutput,
     tiedOutput,
     moments,
-    quick,
-  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'quick'>,
+  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments'>,
   { head }: Forward,
 ): HeadOptions {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
@@ -90,7 +90,6 @@ export function headOptionsOf(
     tied,
     moments,
     signed: true,
-    precision: quick && 'I8',
   };
 }
 
@@ -119,8 +118,8 @@ export function measuredModel(
   }
   const measured = (layer: Layer): Layer => {
     const statistics = layer.statistics.map((each) => ({ ...each, isSigned: true }) as const);
-    const { signed, precision } = options;
-    const summed = { ...layer, ...(signed && { statistics }), ...(precision && { precision }) };
+    const { precision = CALIBRATION_PRECISION } = layer;
+    const summed = { ...layer, precision, ...(options.signed && { statistics }) };
     return options.moments ? withGram(summed) : summed;
   };
   const head = headOf(measured(forward.head), options);

@@ -21,7 +21,7 @@ import {
 import { sampleOf } from '../../../core/mix/errors.ts';
 import {
   excerptOf,
-  PROBE_ARITHMETIC,
+  PROBE_POSITIONS,
   PROBE_TOKENS,
   type Probe,
   probesOf,
@@ -221,7 +221,7 @@ class Search {
     const wanted = { chunks: GROUP_CHUNKS, tokens: PROBE_TOKENS };
     const calibration = excerptOf(this.#text, wanted, ports.sha256);
     const { progress: steps } = context;
-    return { stage: 'search', arithmetic: PROBE_ARITHMETIC, calibration, context, ports, steps };
+    return { stage: 'search', counted: PROBE_POSITIONS, calibration, context, ports, steps };
   }
 
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
