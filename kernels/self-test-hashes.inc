@@ -87,6 +87,6 @@
     {"far values", true,
      "3776df6b97445892b20eecf5d2a418b470819a02ebe31b10637c97e766cc840c"},
     {"refined", true,
-     "4d94a1e0bfb451fd193d4f77f322a08f5ebce92ec230af428969d0a395891313"},
+     "e3f78ba249dac48fe0ed67378bba74f40a9c6fce5de8a9213e7166081cc5388f"},
     {"scaled", true,
-     "a77fb7bbabf698231071defec3f5bfce9b1bda1b2ecb7577a75a8206498ea41c"},
+     "0ad991ca44dd9bbb4f9fe585434c309b4d127279ac44683398cc3b2f0bca5b7a"},

@@ -20,14 +20,14 @@ const kernelSources = [
   ...within('quantize', ['f32-f16-bf16', 'q4_0-q5_0-q8_0-q6_k', 'affine', 'q3_k', 'iq4', 'table']),
   ...within('quantize', ['q1_0-q2_0-tq1_0-tq2_0', 'mxfp4-nvfp4', 'iq/iq1', 'iq/iq2', 'iq/iq3']),
   ...within('dequantize', ['dequantize', 'i-quants', 'k-quants']),
-  'refine/coordinate-descent',
   'lora/add-update',
 ];
-/** The forward and backward passes are also compiled once per instruction set. */
+/** These are also compiled once per instruction set, and use fused multiply-adds. */
 const forwardSources = [
   ...within('forward', ['row-ops', 'activations', 'attention', 'linear-attention', 'decode']),
   ...within('forward', ['matmul', 'forward-table']),
   'backward/backward-ops',
+  'refine/coordinate-descent',
 ];
 /** The integer extensions compile only these again. */
 const integerSources = ['forward/integer/integer-matmul'];

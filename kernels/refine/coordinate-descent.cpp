@@ -16,27 +16,19 @@ namespace {
 constexpr int W = kWidth;
 using I = Int<W>;
 constexpr int kRun = kBlockElementsMax;
-// Columns whose codes are chosen before the slopes of later columns are updated.
-constexpr int kCodesTogether = 8;
 // Sums that stay in registers.
 constexpr int kTile = W == 16 ? 16 : 8;
 
-// Ties go down, so this looks up the next smaller float. Zero is no tie, and NaN is the lowest level.
-QUANTD_LANE F NearestOnCurve(F value) {
-  const F within = Min(Max(value, F::Set(kNonlinear[0])), F::Set(kNonlinear[15]));
-  return NearestLevel<W>(FromBits(Bits(within) + Select(within > Zero(), I::Set(-1), I::Set(1))));
-}
-
-// sums[c] += u[k] · G[k][c], k ascending.
+// sums[c] += u[k] · G[c][k], k ascending.
 void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) {
-  for (int first = 0; first < columns; first += kTile) {
+  for (int first = 0; first < columns; first += kTile, gram += kTile * kRefinedStride) {
     F tile[kTile];
 #pragma GCC unroll 16
     for (int c = 0; c < kTile; ++c) tile[c] = sums[first + c];
-    const float* row = gram + first;
-    for (int k = 0; k < count; ++k, row += kRefinedStride) {
+#pragma GCC unroll 2
+    for (int k = 0; k < count; ++k) {
 #pragma GCC unroll 16
-      for (int c = 0; c < kTile; ++c) tile[c] = tile[c] + u[k] * F::Set(row[c]);
+      for (int c = 0; c < kTile; ++c) tile[c] = Fma(u[k], F::Set(gram[c * kRefinedStride + k]), tile[c]);
     }
 #pragma GCC unroll 16
     for (int c = 0; c < kTile; ++c) sums[first + c] = tile[c];
@@ -47,6 +39,7 @@ void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) 
 struct Stretch {
   int count;
   const float* gram;  // Of its first column with itself.
+  const float* inverses;  // Of the diagonal.
   F* slopes;
   F* added;  // To the errors.
 
@@ -54,14 +47,16 @@ struct Stretch {
   // The error of column j grows by so much. Only the columns from `next` on still need their slopes.
   void Add(int j, F error, int next) const {
     added[j] = added[j] + error;
-    for (int k = next; k < count; ++k) slopes[k] = slopes[k] + error * Gram(j, k);
+    for (int k = next; k < count; ++k) slopes[k] = Fma(error, Gram(j, k), slopes[k]);
   }
 };
 
 class RunDescent {
  public:
   explicit RunDescent(const DescentRequest& request)
-      : request_(request), columns_(static_cast<int>(request.columns)), p_(request.format) {}
+      : request_(request), columns_(static_cast<int>(request.columns)), p_(request.format) {
+    for (int c = 0; c < columns_; ++c) inverses_[c] = 1.0f / request.gram[c * kRefinedStride + c];
+  }
 
   // Lanes without a row repeat the last one.
   void Run(size_t first) {
@@ -98,16 +93,11 @@ class RunDescent {
     const Ranges& r = p_.ranges;
     const int count = r.sub_block;
     const float* const gram = request_.gram + at * kRefinedStride;
-    F slopes[kSubBlockMax];
-    F added[kSubBlockMax];
-    for (int j = 0; j < count; ++j) {
-      slopes[j] = slopes_[at + j];
-      added[j] = Zero();
-    }
-    const Stretch stretch = {count, gram + at, slopes, added};
+    // The first pass counts the errors of a sub-block from here on.
+    for (int j = at; j < at + count; ++j) counted_[j] = request_.is_first_pass ? errors_[j] : Zero();
+    AddProduct(gram, counted_, request_.is_first_pass ? at + count : at, count, slopes_ + at);
+    const Stretch stretch = {count, gram + at, inverses_ + at, slopes_ + at, added_ + at};
     F& scale = p_.scale[at / count];
-    const bool adds_errors = request_.is_first_pass;
-    if (adds_errors) AddProduct(stretch.gram, errors_ + at, count, count, slopes);
     const bool refits = r.levels != Levels::kGrid;
     if (refits) RefitSubBlock(stretch, at);
     if (p_.block == count) {
@@ -121,14 +111,12 @@ class RunDescent {
       for (int j = 0; j < count; j += 8) StepPoint<8>(stretch, j, factor, p_.level + at + j);
     } else if (p_.grid.columns == 4) {
       for (int j = 0; j < count; j += 4) StepPoint<4>(stretch, j, factor, p_.level + at + j);
+    } else if (r.levels == Levels::kCurve) {
+      StepCodes<Levels::kCurve>(stretch, factor, p_.level + at);
     } else {
-      for (int j = 0; j < count; j += kCodesTogether) StepCodes(stretch, j, factor, p_.level + at);
+      StepCodes<Levels::kEven>(stretch, factor, p_.level + at);
     }
-    for (int j = 0; j < count; ++j) added_[at + j] = added_[at + j] + added[j];
-    for (int j = 0; j < count && adds_errors; ++j) added[j] = added[j] + errors_[at + j];
-    // Only the later columns still need their slopes.
-    const int next = at + count;
-    AddProduct(gram + next, added, count, columns_ - next, slopes_ + next);
+    for (int j = at; j < at + count; ++j) counted_[j] = counted_[j] + added_[j];
   }
 
   // Quantizes the weights that the slopes ask for, and keeps the result if it lowers the error.
@@ -144,7 +132,7 @@ class RunDescent {
     F importance[kSubBlockMax];
     FindFreeSteps(s, wanted);
     for (int j = 0; j < s.count; ++j) {
-      current[j] = from.Factor() * levels[j] + from.Offset();
+      current[j] = Fma(from.Factor(), levels[j], from.Offset());
       wanted[j] = current[j] + wanted[j];
       importance[j] = s.Gram(j, j);
     }
@@ -153,12 +141,12 @@ class RunDescent {
                        ? Refit<Levels::kCurve>(p_, wanted, importance).Search(from, found)
                        : Refit<Levels::kEven>(p_, wanted, importance).Search(from, found);
     for (int j = 0; j < s.count; ++j) {
-      u_[j] = to.Factor() * found[j] + to.Offset() - current[j];
+      u_[j] = Fma(to.Factor(), found[j], to.Offset()) - current[j];
       y_[j] = Zero();
     }
     AddProduct(s.gram, u_, s.count, s.count, y_);
     F gain = Zero();
-    for (int j = 0; j < s.count; ++j) gain = gain + u_[j] * (s.slopes[j] + s.slopes[j] - y_[j]);
+    for (int j = 0; j < s.count; ++j) gain = Fma(u_[j], s.slopes[j] + s.slopes[j] - y_[j], gain);
     const Mask<W> gains = gain > Zero();
     d = Select(gains, to.d, d);
     m = Select(gains, to.m, m);
@@ -175,13 +163,13 @@ class RunDescent {
   static void FindFreeSteps(const Stretch& s, F* steps) {
     for (int first = 0; first < s.count; first += kTile) {
       F taken[kTile] = {};
-      AddProduct(s.gram + first, steps, first, kTile, taken);
+      AddProduct(s.gram + first * kRefinedStride, steps, first, kTile, taken);
 #pragma GCC unroll 16
       for (int i = 0; i < kTile; ++i) {
         const int j = first + i;
-        steps[j] = (s.slopes[j] - taken[i]) * (F::Set(1.0f) / s.Gram(j, j));
+        steps[j] = (s.slopes[j] - taken[i]) * F::Set(s.inverses[j]);
 #pragma GCC unroll 16
-        for (int k = i + 1; k < kTile; ++k) taken[k] = taken[k] + steps[j] * s.Gram(j, first + k);
+        for (int k = i + 1; k < kTile; ++k) taken[k] = Fma(steps[j], s.Gram(j, first + k), taken[k]);
       }
     }
   }
@@ -204,8 +192,8 @@ class RunDescent {
     F slope = Zero();
     F curve = Zero();
     for (int j = 0; j < s.count; ++j) {
-      slope = slope + u_[j] * s.slopes[j];
-      curve = curve + u_[j] * y_[j];
+      slope = Fma(u_[j], s.slopes[j], slope);
+      curve = Fma(u_[j], y_[j], curve);
     }
     const F to = nearest(value + slope / curve);
     const F step = to - value;
@@ -218,38 +206,28 @@ class RunDescent {
     }
   }
 
-  // The slopes of the columns from `first` on stay in registers; later ones get all their errors at once.
-  void StepCodes(const Stretch& s, int first, F factor, F* levels) const {
-    F errors[kCodesTogether];
-#pragma GCC unroll 8
-    for (int i = 0; i < kCodesTogether; ++i) {
-      const int j = first + i;
-      F slope = s.slopes[j];
-#pragma GCC unroll 8
-      for (int k = 0; k < i; ++k) slope = slope + errors[k] * s.Gram(first + k, j);
-      errors[i] = StepCode(slope, s.Gram(j, j), factor, levels[j]);
-      s.added[j] = s.added[j] + errors[i];
+  // Moves each level to the one that is nearest to its optimum, which never raises the error.
+  template <Levels kLevels>
+  void StepCodes(const Stretch& s, F factor, F* levels) const {
+    const LevelRounder<kLevels> rounder(p_.ranges);
+    const F inverse = Select(factor == Zero(), Zero(), F::Set(1.0f) / factor);
+    F errors[kSubBlockMax];
+    for (int first = 0; first < s.count; first += kTile) {
+      F slopes[kTile];
+#pragma GCC unroll 16
+      for (int i = 0; i < kTile; ++i) slopes[i] = s.slopes[first + i];
+      AddProduct(s.gram + first * kRefinedStride, errors, first, kTile, slopes);
+#pragma GCC unroll 16
+      for (int i = 0; i < kTile; ++i) {
+        const int j = first + i;
+        const F to = rounder.Nearest(Fma(slopes[i], inverse * F::Set(s.inverses[j]), levels[j]));
+        errors[j] = factor * (levels[j] - to);
+        levels[j] = to;
+        s.added[j] = s.added[j] + errors[j];
+#pragma GCC unroll 16
+        for (int k = i + 1; k < kTile; ++k) slopes[k] = Fma(errors[j], s.Gram(j, first + k), slopes[k]);
+      }
     }
-    for (int j = first + kCodesTogether; j < s.count; ++j) {
-      F slope = s.slopes[j];
-#pragma GCC unroll 8
-      for (int k = 0; k < kCodesTogether; ++k) slope = slope + errors[k] * s.Gram(first + k, j);
-      s.slopes[j] = slope;
-    }
-  }
-
-  // Returns what the error of the column grows by.
-  QUANTD_LANE F StepCode(F slope, F diagonal, F factor, F& level) const {
-    const Ranges& r = p_.ranges;
-    const F wanted = level + slope * (F::Set(1.0f) / (factor * diagonal));
-    const F to = r.levels == Levels::kCurve
-                     ? NearestOnCurve(wanted)
-                     : NearestStep(wanted, static_cast<float>(r.level_low),
-                                   static_cast<float>(r.level_high));
-    const F step = factor * (to - level);
-    const Mask<W> gains = step * (slope + slope - step * diagonal) > Zero();
-    level = Select(gains, to, level);
-    return Select(gains, Zero() - step, Zero());
   }
 
   // The N columns from j on, which are one point of a grid.
@@ -285,7 +263,7 @@ class RunDescent {
         to[i] = Select(wanted[i] < Zero(), Zero() - size, size);
         step[i] = factor * (to[i] - levels[i]);
         F slope = s.slopes[j + i];
-        for (int k = 0; k < i; ++k) slope = slope - step[k] * s.Gram(j + k, j + i);
+        for (int k = 0; k < i; ++k) slope = Fma(Negate(step[k]), s.Gram(j + k, j + i), slope);
         gain = gain + step[i] * (slope + slope - step[i] * s.Gram(j + i, j + i));
       }
       const Mask<W> gains = gain > most;
@@ -335,6 +313,8 @@ class RunDescent {
   F slopes_[kRun];
   F errors_[kRun];  // Before the sweep.
   F added_[kRun];
+  F counted_[kRun];  // The errors that the given slopes leave out.
+  float inverses_[kRun];  // Of the diagonal.
   F u_[kRun];
   F y_[kRun];
 };
@@ -350,7 +330,8 @@ void ScaleGramRow(const uint8_t* __restrict from, float factor, const float* __r
                   size_t count, uint16_t* __restrict into) {
   for (size_t c = 0; c < count; ++c) {
     const float value = FloatOf(uint32_t{LoadU16(from + 2 * c)} << 16);
-    into[c] = Bfloat16FromFloat(value * (factor * factors[c]));
+    // Ties go away from zero, which takes a third of the instructions of ties to even.
+    into[c] = static_cast<uint16_t>((BitsOf(value * (factor * factors[c])) + 0x8000) >> 16);
   }
 }
 

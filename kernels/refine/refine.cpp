@@ -29,9 +29,10 @@ constexpr float ShrinkageOf(uint32_t format) {
   }
 }
 
-// Below 4.5 bits a refit finds less, and further passes more.
-int CountPasses(const Format& format) {
-  return 16 * format.block_bytes < 9 * format.block_elements ? 4 : 2;
+// Below 4.5 bits a refit finds less, and further passes more. Grids have no refit.
+int CountPasses(uint32_t format) {
+  if (IsIq2OrIq3(format)) return 4;
+  return 16 * kFormats[format].block_bytes < 9 * kFormats[format].block_elements ? 3 : 2;
 }
 
 // Refines the columns that have one Gram matrix. Columns count from the start of that span.
@@ -59,7 +60,7 @@ class SpanRefiner {
     const size_t count = slopes_.size();
     std::vector<float> errors(count);
     std::vector<float> from_other_runs(runs_.size() * count);
-    for (int pass = 0; pass < CountPasses(kFormats[given_.format]); ++pass) {
+    for (int pass = 0; pass < CountPasses(given_.format); ++pass) {
       const bool is_forward = pass % 2 == 0;
       for (const Columns run : runs_) {
         if (!goes_on()) return;

@@ -5,7 +5,7 @@
 #ifndef QUANTD_REFINE_REFIT_H_
 #define QUANTD_REFINE_REFIT_H_
 
-#include "quantize/iq4-nearest.h"
+#include "refine/near-on-curve.h"
 #include "refine/refine-lanes.h"
 
 namespace quantd {
@@ -36,6 +36,27 @@ struct Fit {
   F Offset() const { return m * minimum; }
 };
 
+// Rounds to the levels of a format that has no grid.
+template <Levels kLevels>
+struct LevelRounder {
+  explicit LevelRounder(const Ranges& ranges)
+      : low(F::Set(kLevels == Levels::kCurve ? kNonlinear[0] : ranges.level_low)),
+        high(F::Set(kLevels == Levels::kCurve ? kNonlinear[15] : ranges.level_high)) {}
+
+  QUANTD_LANE F Nearest(F value) const {
+    return kLevels == Levels::kCurve ? NearestLevel<kWidth>(Within(value)) : Near(value);
+  }
+  // This is good enough to compare candidates.
+  QUANTD_LANE F Near(F value) const {
+    return kLevels == Levels::kCurve ? NearOnCurve(Within(value)) : NearestWhole(Within(value));
+  }
+  // NaN becomes the lowest level.
+  QUANTD_LANE F Within(F value) const { return Min(Max(value, low), high); }
+
+  const F low;
+  const F high;
+};
+
 template <Levels kLevels>
 class Refit {
  public:
@@ -44,8 +65,7 @@ class Refit {
       : ranges_(parts.ranges),
         has_m_(parts.has_m),
         is_whole_block_(parts.block == ranges_.sub_block),
-        low_(F::Set(kLevels == Levels::kCurve ? kNonlinear[0] : ranges_.level_low)),
-        high_(F::Set(kLevels == Levels::kCurve ? kNonlinear[15] : ranges_.level_high)),
+        rounder_(ranges_),
         wanted_(wanted),
         importance_(importance) {}
 
@@ -56,36 +76,43 @@ class Refit {
     const int count = kLevels == Levels::kCurve ? 16 : ranges_.level_high - ranges_.level_low + 1;
     const F step = Magnitude(from.Factor()) * F::Set(2 * kSpacing / static_cast<float>(count));
     const F spacing = is_whole_block_ ? step : Max(step, Magnitude(from.d));
-    for (int i = -kScaleReach; i <= kScaleReach; ++i) {
-      const F factor = from.Factor() + spacing * F::Set(static_cast<float>(i));
-      if (has_m_) {
-        // Neither the lowest nor the highest level moves by more than kScaleReach candidates.
-        const int reach = Clamp(kScaleReach - (i < 0 ? -i : i), 0, kMinimumReach);
-        TryMinima(from, WithFactor(from, factor), reach);
-      } else {
-        // The levels are not symmetric, so the sign matters.
-        Try(WithFactor(from, factor));
-        Try(WithFactor(from, Zero() - factor));
+    const auto move = [&](F factor, int i) { return factor + spacing * F::Set(static_cast<float>(i)); };
+    if (has_m_) {
+      for (int i = -kAffineReach; i <= kAffineReach; ++i) {
+        // Neither the lowest nor the highest level moves by more than kAffineReach candidates.
+        const int reach = Clamp(kAffineReach - (i < 0 ? -i : i), 0, kMinimumReach);
+        TryMinima(from, WithFactor(from, move(from.Factor(), i)), reach);
+      }
+    } else if (kLevels == Levels::kCurve) {
+      // The curve is not symmetric, so each sign rounds differently.
+      for (int i = -kCurveReach; i <= kCurveReach; ++i) {
+        Try(WithFactor(from, move(from.Factor(), i)));
+        Try(WithFactor(from, Zero() - move(from.Factor(), i)));
+      }
+    } else {
+      // The sign decides only which side has one more level, so one pair of candidates settles it.
+      Try(from);
+      Try(WithFactor(from, Zero() - from.Factor()));
+      const F factor = best_.Factor();
+      for (int i = -kEvenReach; i <= kEvenReach; ++i) {
+        if (i != 0) Try(WithFactor(from, move(factor, i)));
       }
     }
     const F inverse = F::Set(1.0f) / best_.Factor();
     for (int j = 0; j < ranges_.sub_block; ++j) {
-      levels[j] = Nearest((wanted_[j] - best_.Offset()) * inverse);
+      levels[j] = rounder_.Nearest((wanted_[j] - best_.Offset()) * inverse);
     }
     return best_;
   }
 
  private:
   // Candidates on either side of the current value.
-  static constexpr int kScaleReach = 4;
+  static constexpr int kEvenReach = 6;
+  static constexpr int kCurveReach = 5;
+  static constexpr int kAffineReach = 4;
   static constexpr int kMinimumReach = 2;
   // From one candidate to the next, the outermost levels move by this share of a step.
   static constexpr float kSpacing = 0.1875f;
-
-  QUANTD_LANE F Nearest(F value) const {
-    const F within = Min(Max(value, low_), high_);
-    return kLevels == Levels::kCurve ? NearestLevel<kWidth>(within) : NearestWhole(within);
-  }
 
   QUANTD_LANE Fit WithFactor(Fit fit, F factor) const {
     if (is_whole_block_) {
@@ -98,7 +125,7 @@ class Refit {
 
   // The candidates surround the offset that leaves the middle of the levels where it was.
   void TryMinima(const Fit& from, Fit fit, int reach) {
-    const F middle = from.Offset() + (from.Factor() - fit.Factor()) * (high_ * F::Set(0.5f));
+    const F middle = from.Offset() + (from.Factor() - fit.Factor()) * (rounder_.high * F::Set(0.5f));
     const F step = Magnitude(from.Factor()) * F::Set(kSpacing);
     const F spacing = is_whole_block_ ? step : Max(step, Magnitude(from.m));
     for (int i = -reach; i <= reach; ++i) {
@@ -114,15 +141,15 @@ class Refit {
 
   QUANTD_LANE void Try(const Fit& fit) {
     const F inverse = F::Set(1.0f) / fit.Factor();
-    const F offset = fit.Offset();
+    const F shift = Zero() - fit.Offset() * inverse;
     // Independent sums hide the latency of an addition.
     F sums[4] = {};
     for (int first = 0; first < ranges_.sub_block; first += 4) {
 #pragma GCC unroll 4
       for (int i = 0; i < 4; ++i) {
-        const F level = (wanted_[first + i] - offset) * inverse;
-        const F error = level - Nearest(level);
-        sums[i] = sums[i] + error * error * importance_[first + i];
+        const F level = Fma(wanted_[first + i], inverse, shift);
+        const F error = level - rounder_.Near(level);
+        sums[i] = Fma(error * importance_[first + i], error, sums[i]);
       }
     }
     const F cost = ((sums[0] + sums[1]) + (sums[2] + sums[3])) * (fit.Factor() * fit.Factor());
@@ -136,8 +163,7 @@ class Refit {
   const bool has_m_;
   // In such a format d and m are searched, and in the others scale and minimum.
   const bool is_whole_block_;
-  const F low_;
-  const F high_;
+  const LevelRounder<kLevels> rounder_;
   const F* const wanted_;
   const F* const importance_;
   Fit best_;
