@@ -161,7 +161,6 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   const forwardTools = {
     openForward,
     openTuning: () => usage.timeTuning(forwardOpener(settings)()),
-    int8MultiplicationsPerSecond: multiplyingSpeed(settings, openForward, clock, 'I8'),
     multiplicationsPerSecond,
   };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
@@ -307,13 +306,12 @@ function multiplyingSpeed(
   { dataDirectory }: Settings,
   openForward: MeasureTools['openForward'],
   clock: Clock,
-  precision?: 'I8',
 ): () => Promise<number> {
   return once(async () => {
     const forward = openForward();
     try {
       return await withWeights(dataDirectory, multipliedWeights(), (path) =>
-        benchmarkMultiplying(path, forward, { ...clock, cpuSeconds }, precision),
+        benchmarkMultiplying(path, forward, { ...clock, cpuSeconds }),
       );
     } finally {
       forward.close();

@@ -81,7 +81,6 @@ beforeAll(async () => {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,
-      int8MultiplicationsPerSecond: async () => 1,
       measurements: {
         ...measurements,
         open: async (folder) => {

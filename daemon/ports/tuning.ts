@@ -35,6 +35,4 @@ export type OpenTuning = () => TuningKernels;
 /** What the machine that was given `quantd tune` needs, beside the tools of any pass. */
 export interface TuningTools {
   readonly openTuning: OpenTuning;
-  /** The speed of the training's matmuls, for all threads that this machine's runs may use. */
-  readonly int8MultiplicationsPerSecond: () => Promise<number>;
 }

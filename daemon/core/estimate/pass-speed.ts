@@ -10,8 +10,7 @@ const INTEGER_SHARE = 0.85;
 /** @param timed multiplications per second, as if every thread were always busy */
 export function estimatePassSpeed(timed: number, threads: number, forward: Forward): number {
   const kind = isDense(forward) ? 'dense' : 'experts';
-  const share = forward.layers[0]?.precision === undefined ? 1 : INTEGER_SHARE;
-  return (share * timed) / (1 + SERIAL_SHARES[kind] * (threads - 1));
+  return (INTEGER_SHARE * timed) / (1 + SERIAL_SHARES[kind] * (threads - 1));
 }
 
 export function isDense({ layers }: Pick<Forward, 'layers'>): boolean {

@@ -85,8 +85,6 @@ function passCost(model: TunedModel, { from, to }: LayerRange, multiplicationCos
 
 /** The machine that was given the command, which always runs the head. */
 interface LocalMachine extends TuningMachine {
-  /** Its speed in I8, relative to `speed`. Other machines are assumed to be alike. */
-  readonly int8Speedup: number;
   readonly freeBytes: number | undefined;
 }
 
@@ -98,9 +96,9 @@ export function estimateTuning(
   const { model, text, layerBytes, sourceBytes, fileBytes, downloadBytes } = work;
   const [width = 0, vocabulary = 0] = work.outputShape;
   const body = { from: 0, to: layerBytes.length };
-  const speedup = LARGE_MATMUL_SPEEDUP * local.int8Speedup;
-  const inI8 = (range: LayerRange): number => passCost(model, range, 1) / speedup;
-  const inI16 = (range: LayerRange): number => passCost(model, range, I16_COST) / speedup;
+  const inI8 = (range: LayerRange): number => passCost(model, range, 1) / LARGE_MATMUL_SPEEDUP;
+  const inI16 = (range: LayerRange): number =>
+    passCost(model, range, I16_COST) / LARGE_MATMUL_SPEEDUP;
   const head = inI16({ from: body.to, to: body.to + 1 });
   const { measured, training } = chunkPasses(work);
   const ownSeconds = (2 * measured * (inI16(body) + 2 * head) + training * head) / local.speed;

@@ -401,7 +401,7 @@ async function timePass(
   };
 }
 
-/** For weights that are not here yet. The announced speed would not do: a pass in integers is much faster. */
+/** For weights that are not here yet. The announced speed would not do: a score is slower, and a large matmul faster. */
 async function syntheticSpeed(forward: Forward, ports: RunPorts): Promise<number | undefined> {
   const timing = ports.withWeights(multipliedWeights(), (path) =>
     matmulSpeed(forward, (weight) => syntheticWeight(weight, path), ports),

@@ -1,5 +1,5 @@
 /**
- * Benchmarks this machine's matmul speed with bf16 and other weights.
+ * Benchmarks this machine's matmul speed.
  *
  *   Forward + its weights' location ──▶ one matmul, timed ──▶ multiplications a second of a layer
  *   synthetic weights in a file     ──▶ the same           ──▶ what machines announce
@@ -11,6 +11,7 @@
 
 import { isDense } from '../../core/estimate/pass-speed.ts';
 import { LayerWriter } from '../../core/models/forward/layer-writer.ts';
+import { CALIBRATION_PRECISION } from '../../core/models/forward/measured-model.ts';
 import type { Forward, Layer, Weight } from '../../core/models/forward.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import type { ForwardKernels, PlacedWeight } from '../../ports/index.ts';
@@ -54,8 +55,7 @@ export async function benchmarkMatmul(
     iterations: ITERATIONS,
     iterationsMs: ITERATIONS_MS,
   };
-  const share =
-    isDense({ layers }) && matmul.precision !== undefined ? DENSE_INTEGER_SHARE : LAYER_SHARE;
+  const share = isDense({ layers }) ? DENSE_INTEGER_SHARE : LAYER_SHARE;
   return share * (await perSecond(matmul, kernels, clock));
 }
 
@@ -82,12 +82,11 @@ export function syntheticWeight({ tensor, shape }: Weight, path: string): Placed
   return { weight: { tensor, type: 'BF16', isKeptF32: false, shape: [columns, rows] }, pieces };
 }
 
-/** Without a precision, the speed that machines announce: see Hello.multiplicationsPerSecond. */
+/** Returns the speed that machines announce: see Hello.multiplicationsPerSecond. */
 export async function benchmarkMultiplying(
   path: string,
   kernels: ForwardKernels,
   clock: BusyClock,
-  precision?: Layer['precision'],
 ): Promise<number> {
   // With work for every thread, hyperthreads slow each other down as they do in a run.
   const shape = [SYNTHETIC_COLUMNS, SYNTHETIC_ROWS * kernels.threads];
@@ -95,7 +94,7 @@ export async function benchmarkMultiplying(
   const placed = syntheticWeight(weight, path);
   const matmul = {
     placed,
-    precision,
+    precision: CALIBRATION_PRECISION,
     tokens: SYNTHETIC_TOKENS,
     iterations: SYNTHETIC_RUNS,
     iterationsMs: SYNTHETIC_RUNS_MS,
@@ -105,7 +104,7 @@ export async function benchmarkMultiplying(
 
 interface TimedMatmul {
   readonly placed: PlacedWeight;
-  readonly precision?: Layer['precision'];
+  readonly precision: Layer['precision'];
   readonly tokens: number;
   /** The most iterations, and the milliseconds for them; but at least two iterations. */
   readonly iterations: number;

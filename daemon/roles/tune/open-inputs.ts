@@ -74,9 +74,8 @@ export async function openInputs(run: TuneRun) {
 export async function estimate(work: TuningWork, ports: TunePorts): Promise<RunEstimate> {
   const local = localMachine(ports, await ports.multiplicationsPerSecond());
   const stages = placeLayers(work.layerBytes, listMachines(ports, local));
-  const int8Speedup = (await ports.int8MultiplicationsPerSecond()) / local.speed;
   const space = await ports.freeSpaceOf(ports.dataDirectory, []);
-  return estimateTuning(work, stages, { ...local, int8Speedup, freeBytes: space?.freeBytes });
+  return estimateTuning(work, stages, { ...local, freeBytes: space?.freeBytes });
 }
 
 /** Gives the run its initial time left. Benchmarking needs a file, so a full disk loses only that. */
