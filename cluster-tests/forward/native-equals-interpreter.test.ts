@@ -94,7 +94,7 @@ test.each(cases)(
       'in F32': inF32,
       'inputs in 8 bits': withRoundedInputs,
     };
-    const model = mode === 'as it is' ? source : changed[mode](source);
+    const model = mode === 'as it is' ? source : { ...source, ...changed[mode](source) };
     const others = mode === 'in F32' ? [`${directory}-f32`] : [];
     for (const other of others) await widenCheckpoint(directory, other);
     const { vocabulary, embedding, layers, head } = model.forward;

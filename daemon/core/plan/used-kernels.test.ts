@@ -46,11 +46,20 @@ describe('the operations of a measurement', () => {
     const { layers } = measuredModel(forward, 64, { perplexity, output: false });
     return [...usedOperations(forward, layers)].sort();
   };
-  const dense = ['attention', 'elements', 'gelu', 'norm', 'product I8', 'rotate', 'squares'];
+  const dense = [
+    'attention',
+    'elements',
+    'gelu',
+    'norm',
+    'product F32',
+    'product I8',
+    'rotate',
+    'squares',
+  ];
 
   test('depend on the model and the request, and all have self-tests', async () => {
     expect(await used('tiny-gemma4-e', false)).toEqual(dense);
-    const experts = [...dense, 'product F32', 'route'].sort();
+    const experts = [...dense, 'route'].sort();
     expect(await used('tiny-gemma4', false)).toEqual(experts);
     expect(await used('tiny-gemma4', true)).toEqual([...experts, 'exp', 'log-sum'].sort());
     for (const name of [...experts, 'exp', 'log-sum'])
