@@ -18,8 +18,7 @@ import { print, printJson, printVerbatim } from '../format.ts';
 import { type Shared, verboseOption, withShared } from '../options/shared-options.ts';
 import { hubOf, hubTokenOption } from '../options/source-options.ts';
 import { withProgramName } from '../program-name.ts';
-import { isQuiet } from '../run/quiet-view.ts';
-import { followRun, showEvents } from '../run/show-run.ts';
+import { followRun, screenFor, showEvents } from '../run/show-run.ts';
 import { outcomeOf } from '../views/run-outcome.ts';
 import { type ListedRun, renderRuns } from '../views/runs-view.ts';
 
@@ -100,13 +99,6 @@ async function attach(
   const records = readRuns(directory);
   const record =
     wanted === undefined ? presentOf(records) : records.find(({ run }) => run === wanted);
-  const screen = {
-    out: process.stdout,
-    err: process.stderr,
-    json: options.json === true,
-    isQuiet: record !== undefined && isQuiet(record.request, options),
-    isVerbose: options.verbose === true,
-  };
   if (record === undefined && wanted === undefined) {
     print([`no run has been started in ${directory}`]);
   } else if (record !== undefined && !isOpen(record)) {
@@ -114,17 +106,18 @@ async function attach(
     const events = readHistory(directory, record.run);
     // On a full disk only the record could be written.
     const hasFault = record.fault === undefined || events.at(-1)?.type === 'fault';
-    showEvents(hasFault ? events : [...events, { type: 'fault', ...record.fault }], {
-      ...screen,
-      machine,
-    });
+    const screen = screenFor(record.request, options, machine);
+    showEvents(hasFault ? events : [...events, { type: 'fault', ...record.fault }], screen);
     process.exitCode = record.fault?.exit ?? 0;
   } else {
     const { client, status } = await connect(options);
     const run = record?.run ?? wanted ?? 0;
     const events = eventsOfRun(client, directory, run);
     const [line] = linesOf(record ? [record] : [], status.runs, new Date());
-    const attached = { ...screen, machine: status.name, secondsBefore: line?.seconds };
+    const attached = {
+      ...screenFor(record?.request, options, status.name),
+      secondsBefore: line?.seconds,
+    };
     process.exitCode = await followRun(events, run, attached);
   }
 }
@@ -176,14 +169,8 @@ async function retryRuns(records: readonly RunRecord[], options: RetryOptions): 
     else print([withProgramName(`run ${run} is queued again: quantd attach ${run}`)]);
   }
   for (const { run, request } of options.detach ? [] : records) {
-    const code = await followRun(eventsOfRun(client, status.dataDirectory, run), run, {
-      out: process.stdout,
-      err: process.stderr,
-      json,
-      isQuiet: isQuiet(request, options),
-      isVerbose: options.verbose === true,
-      machine: status.name,
-    });
+    const screen = screenFor(request, options, status.name);
+    const code = await followRun(eventsOfRun(client, status.dataDirectory, run), run, screen);
     process.exitCode ||= code;
   }
 }

@@ -11,7 +11,7 @@ import {
   type RunEvent,
 } from '../../proto/events/events.ts';
 import { exitCodes } from '../../proto/fault.ts';
-import type { RunSubmission } from '../../proto/requests/requests.ts';
+import type { RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { wrapped, writeLines, writeWrapped } from '../format.ts';
 import { withProgramName } from '../program-name.ts';
@@ -59,7 +59,7 @@ import { renderUpdate } from '../views/update-view.ts';
 import { Findings } from '../views/verify-view.ts';
 import { JsonEvents } from './json-events.ts';
 import { withOwnName } from './local-name.ts';
-import { QuietView } from './quiet-view.ts';
+import { isQuiet, QuietView } from './quiet-view.ts';
 import { ReleaseView } from './release-view.ts';
 import type { Bar, Screen, View } from './screen.ts';
 
@@ -67,6 +67,22 @@ import type { Bar, Screen, View } from './screen.ts';
 export const PLAIN_INTERVAL_MS = 10_000;
 // The width for files and pipes, which may have long lines.
 const WIDTH_DEFAULT = 200;
+
+/** The screen of this process, for a run on the named machine. */
+export function screenFor(
+  request: RunRequest | undefined,
+  options: { readonly json?: true; readonly verbose?: true },
+  machine: string,
+): Screen {
+  return {
+    out: process.stdout,
+    err: process.stderr,
+    json: options.json === true,
+    isQuiet: request !== undefined && isQuiet(request, options),
+    isVerbose: options.verbose === true,
+    machine,
+  };
+}
 
 /**
  * Starts a run and shows it. Ctrl-C stops the run.

@@ -17,9 +17,8 @@ import { renderFault } from '../views/fault-view.ts';
 import { checkRun, type RunCheck } from './check-run.ts';
 import { confirmRun, type Terminal } from './confirm-run.ts';
 import { separateNames } from './model-names.ts';
-import { isQuiet } from './quiet-view.ts';
 import { explainFault } from './run-doctor.ts';
-import { detachRun, followRun, showRun } from './show-run.ts';
+import { detachRun, followRun, screenFor, showRun } from './show-run.ts';
 
 interface ListOptions {
   readonly keepGoing?: true;
@@ -50,13 +49,8 @@ export async function submit(
   if (!json) noteFolder(asked);
   warnOfUnmetLimits(connection, { ...options, ram });
   const terminalOf = (request: RunRequest): Terminal => ({
+    ...screenFor(request, options, status.name),
     in: process.stdin,
-    out: process.stdout,
-    err: process.stderr,
-    json,
-    isQuiet: isQuiet(request, options),
-    isVerbose: options.verbose === true,
-    machine: status.name,
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
   });
   try {
