@@ -42,7 +42,7 @@ export function addUpdateCommand(program: Command): void {
   });
 }
 
-function withUpdateOptions(program: Command) {
+export function withUpdateOptions(program: Command) {
   const command = program
     .argument('<releases...>', 'release folders, or org/name on a hub')
     .option('--add <sizes>', 'add types or sizes, such as IQ4_XS or 4.5GB', fileSizes, [])
@@ -68,7 +68,10 @@ function withUpdateOptions(program: Command) {
   );
 }
 
-function updateRequest(given: string, options: OptionsOf<typeof withUpdateOptions>): UpdateRequest {
+export function updateRequest(
+  given: string,
+  options: OptionsOf<typeof withUpdateOptions>,
+): UpdateRequest {
   const { source, card, addRebuilt, chatTemplate, publish } = options;
   const repository = publish === false ? undefined : publish;
   return {

@@ -87,6 +87,29 @@ export interface TuneOptions extends DaemonOptions {
   readonly overwrite?: boolean | undefined;
 }
 
+export interface UpdateOptions extends DaemonOptions {
+  /** Types or sizes to add, such as `IQ4_XS` or `4.5GB`. In a release of refined mixes, a type stands for the mix of its size. */
+  readonly add?: readonly string[] | undefined;
+  /** Types to remove from the release, or `mmproj` or `mtp`. Their files stay in the folder. */
+  readonly remove?: readonly string[] | undefined;
+  /** The source to follow from now on. A release from a hub needs it if its source is local. */
+  readonly source?: string | undefined;
+  /** The base model of a LoRA adapter. */
+  readonly base?: string | undefined;
+  /** The paths of private calibration texts, if they have moved. */
+  readonly calibration?: readonly string[] | undefined;
+  /** Quantizes everything again, as new weights need. */
+  readonly overwrite?: boolean | undefined;
+  /** Builds on a release that this other key has signed. */
+  readonly signer?: string | undefined;
+  /** The codes of defects to accept, such as QD-2903. */
+  readonly allow?: readonly string[] | undefined;
+  /** For `org/name`: the parent directory of `<Model>-GGUF`. Default: the working directory. */
+  readonly out?: string | undefined;
+  /** Only finds out what would change. */
+  readonly dryRun?: boolean | undefined;
+}
+
 /** Later versions may add types of events, and stages. */
 export type QuantdEvent =
   | {
@@ -146,6 +169,19 @@ export interface QuantizeResult {
 export interface ReleaseResult extends QuantizeResult {
   /** The folder of the release. */
   readonly path: string;
+}
+
+/** What an update has changed, or with `dryRun` what it would change. */
+export interface UpdateResult {
+  /** The folder of the release. */
+  readonly path: string;
+  /** Whether the release needed no change. */
+  readonly isCurrent: boolean;
+  /** The types that were quantized. */
+  readonly made: readonly string[];
+  readonly removed: readonly string[];
+  /** The files that kept their tensors, and got a new header. */
+  readonly newHeaders: readonly string[];
 }
 
 export interface TuneResult {
@@ -217,6 +253,9 @@ export declare function quantize(source: string, options: QuantizeOptions): Prom
 
 /** Makes a folder that is ready to upload: GGUFs, imatrix, model card, lockfile and checksums. */
 export declare function release(source: string, options: QuantizeOptions): Promise<ReleaseResult>;
+
+/** Brings a release up to date with its source, and changes its types. `release` is a folder, or `org/name` on a hub. It publishes nothing. */
+export declare function update(release: string, options?: UpdateOptions): Promise<UpdateResult>;
 
 /** Estimates the time, memory and disk of a run, and writes nothing. */
 export declare function plan(source: string, options?: PlanOptions): Promise<Plan>;

@@ -8,6 +8,7 @@ import { planRequest, quantizeRequest } from '../commands/quantize.ts';
 import { releaseRequest } from '../commands/release.ts';
 import { scoreRequest } from '../commands/score.ts';
 import { tuneRequest } from '../commands/tune.ts';
+import { updateRequest } from '../commands/update.ts';
 import { sourceFields } from '../options/source-options.ts';
 import type * as Api from './api.d.ts';
 import { connectFor, runToEnd, unlessAborted } from './call-daemon.ts';
@@ -19,9 +20,18 @@ import {
   schemas,
   scoreOptionsOf,
   tuneOptionsOf,
+  updateOptionsOf,
   usage,
 } from './options.ts';
-import { filesOf, inspectionOf, lastEvent, planOf, scoresOf, tuneResultOf } from './results.ts';
+import {
+  filesOf,
+  inspectionOf,
+  lastEvent,
+  planOf,
+  scoresOf,
+  tuneResultOf,
+  updateResultOf,
+} from './results.ts';
 
 export const QuantdError: typeof Api.QuantdError = ErrorClass;
 
@@ -38,6 +48,13 @@ export const release: typeof Api.release = (source, options) =>
     const request = releaseRequest(source, outputOptionsOf(options), usage);
     const events = await runToEnd(request, options);
     return { path: lastEvent(events, 'release').path, files: filesOf(events) };
+  });
+
+export const update: typeof Api.update = (given, options = {}) =>
+  withQuantdErrors(async () => {
+    checkArguments(given, options, schemas.update);
+    const request = updateRequest(given, updateOptionsOf(options));
+    return updateResultOf(await runToEnd(request, options));
   });
 
 export const plan: typeof Api.plan = (source, options = {}) =>

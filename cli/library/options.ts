@@ -7,6 +7,7 @@ import type { Usage } from '../commands/quantize.ts';
 import { withReleaseOptions } from '../commands/release.ts';
 import { withScoreOptions } from '../commands/score.ts';
 import { withTuneOptions } from '../commands/tune.ts';
+import { withUpdateOptions } from '../commands/update.ts';
 import { commandFaults } from '../faults.ts';
 import { parseDefectCodes } from '../options/allow-option.ts';
 import { CHUNK_TOKENS_MAX, CHUNK_TOKENS_MIN } from '../options/calibration-options.ts';
@@ -74,7 +75,21 @@ const tune = {
   overwrite: z.boolean().optional(),
 } satisfies Schemas<Api.TuneOptions>;
 
-export const schemas = { plan, quantize, score, tune, inspect: daemon };
+const update = {
+  ...daemon,
+  add: texts.optional(),
+  remove: texts.optional(),
+  source: text.optional(),
+  base: text.optional(),
+  calibration: texts.optional(),
+  overwrite: z.boolean().optional(),
+  signer: text.optional(),
+  allow: texts.optional(),
+  out: text.optional(),
+  dryRun: z.boolean().optional(),
+} satisfies Schemas<Api.UpdateOptions>;
+
+export const schemas = { plan, quantize, score, tune, update, inspect: daemon };
 
 /** Commander reads the environment only when it parses arguments. */
 export function hubOptions(): { readonly hubUrl?: string } {
@@ -124,7 +139,7 @@ export function outputOptionsOf(
     out,
     imatrix,
     type: [...types],
-    size: sizes.flatMap((size) => parseValue('sizes', () => fileSizes(size, []))),
+    size: parseSizes('sizes', sizes),
     fits: fits === undefined ? undefined : parseValue('fits', () => memorySize(fits)),
     vram: vram === undefined ? undefined : parseValue('vram', () => cardSizes(vram)),
     calibration: [...calibration],
@@ -134,7 +149,7 @@ export function outputOptionsOf(
     like: options.like,
     base: options.base,
     name: options.name,
-    allow: options.allow && parseValue('allow', () => parseDefectCodes(String(options.allow))),
+    allow: parseAllowed(options),
     scoreChunks: options.scoreChunks ?? defaults.scoreChunks,
   };
 }
@@ -166,6 +181,33 @@ export function tuneOptionsOf(
     overwrite,
     calibration: [...calibration],
   };
+}
+
+export function updateOptionsOf(options: Api.UpdateOptions): OptionsOf<typeof withUpdateOptions> {
+  const { add = [], remove = [], calibration = [], source, base, signer, out } = options;
+  return {
+    ...withUpdateOptions(new Command()).opts(),
+    ...hubOptions(),
+    add: parseSizes('add', add),
+    remove: [...remove],
+    calibration: [...calibration],
+    source,
+    base,
+    signer,
+    out,
+    allow: parseAllowed(options),
+    overwrite: options.overwrite || undefined,
+    dryRun: options.dryRun || undefined,
+    publish: false,
+  };
+}
+
+function parseSizes(option: string, sizes: readonly string[]): ReturnType<typeof fileSizes> {
+  return sizes.flatMap((size) => parseValue(option, () => fileSizes(size, [])));
+}
+
+function parseAllowed({ allow }: Pick<Api.PlanOptions, 'allow'>) {
+  return allow && parseValue('allow', () => parseDefectCodes(String(allow)));
 }
 
 function parseValue<Value>(option: string, parse: () => Value): Value {

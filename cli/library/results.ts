@@ -2,7 +2,15 @@
 
 import type { EventOf, OutputSummary, RunEvent } from '../../proto/events/events.ts';
 import type { InspectReport, InspectValue } from '../../proto/reports/inspect.ts';
-import type { Inspection, OutputFile, Plan, PlannedFile, Score, TuneResult } from './api.d.ts';
+import type {
+  Inspection,
+  OutputFile,
+  Plan,
+  PlannedFile,
+  Score,
+  TuneResult,
+  UpdateResult,
+} from './api.d.ts';
 import { errorOf } from './errors.ts';
 
 type Events = readonly RunEvent[];
@@ -67,6 +75,11 @@ export function tuneResultOf(events: Events): TuneResult {
     sha256,
   }));
   return { files, gain: lastEvent(events, 'tuned').tuned?.gain, before, after };
+}
+
+export function updateResultOf(events: Events): UpdateResult {
+  const { path, isCurrent, made, removed, headers } = lastEvent(events, 'update');
+  return { path, isCurrent, made, removed, newHeaders: headers };
 }
 
 export function planOf(events: Events): Plan {

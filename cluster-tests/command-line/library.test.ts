@@ -20,7 +20,7 @@ import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 
 const SOURCE = join(root, 'fixtures/published/gemma4-moe-vision');
 const library: typeof Api = await import(libraryScript);
-const { quantize, release, plan, score, inspect, QuantdError } = library;
+const { quantize, release, update, plan, score, inspect, QuantdError } = library;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let data: string;
@@ -87,6 +87,28 @@ test('a release made with the best option has scores and passes verification', a
   expect(best?.path).toBe(join(path, basename(best?.file ?? '')));
   expect(best?.score?.kld.value).toBeGreaterThan(0);
   await mustRunQuantd(['verify', path]);
+});
+
+test('update changes the types of a release, and a dry run only reports that', async () => {
+  const { path } = await release(SOURCE, {
+    types: ['Q8_0'],
+    scoreChunks: 0,
+    out: at('week'),
+    data,
+  });
+  const listTypes = () =>
+    [...readFileSync(join(path, 'SHA256SUMS'), 'utf8').matchAll(/-(Q\w+)\.gguf$/gm)].map(
+      ([, type]) => type,
+    );
+  const options = { add: ['Q4_0'], remove: ['Q8_0'], source: SOURCE, data };
+  const changes = { path, isCurrent: false, made: ['Q4_0'], removed: ['Q8_0'], newHeaders: [] };
+  expect(await update(path, { ...options, dryRun: true })).toEqual(changes);
+  expect(listTypes()).toEqual(['Q8_0']);
+  expect(await update(path, options)).toEqual(changes);
+  expect(listTypes()).toEqual(['Q4_0']);
+  await mustRunQuantd(['verify', path]);
+  expect(await update(path, { source: SOURCE, data })).toMatchObject({ isCurrent: true });
+  await expect(update(path, { remove: ['Q9_X'], data })).rejects.toMatchObject({ code: 'QD-6903' });
 });
 
 test('an abort stops the run, and the same call finishes it', async () => {
