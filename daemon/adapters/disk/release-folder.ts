@@ -113,9 +113,9 @@ async function openInside(
         if (byte < offset + into.length)
           throw new FaultError(folderFaults.endsEarly, { file, byte });
       }),
-    hash: (offset, pieces, chain, signal) =>
+    hash: (offset, pieces, chain, signal, sums) =>
       faultsOf(file, () => {
-        const part = { path, offset, pieces, chain };
+        const part = { path, offset, pieces, chain, sums };
         return hasher.sha256Pieces(part, signal);
       }),
     close: () => handle.close(),

@@ -1,7 +1,7 @@
 /** Whatever the pieces of a file are, each is hashed once, in order, and not too many at a time. */
 
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 
 const MIB = 1024 * 1024;
@@ -26,6 +26,22 @@ function fileOf(calls: Call[]): Parameters<typeof hashPieces>[0] {
 }
 
 const { signal } = new AbortController();
+
+test('asks for the digests of only those pieces that the caller uses', async () => {
+  const listSums = async (context: Partial<Parameters<typeof hashPieces>[2]>) => {
+    const hash = vi.fn(fileOf([]).hash);
+    const pieces = [{ bytes: 1 }, { bytes: 2 }];
+    await hashPieces({ hash }, pieces, { ...context, onBytes: () => undefined, signal });
+    return hash.mock.calls[0]?.[4];
+  };
+  const onPieces = () => undefined;
+  expect(await listSums({})).toEqual([true, true]);
+  expect(await listSums({ onPieces })).toEqual([false, false]);
+  expect(await listSums({ onPieces, needsDigest: ({ bytes }) => bytes > 1 })).toEqual([
+    true,
+    false,
+  ]);
+});
 
 test('hashes pieces of any size in order, in bounded batches', async () => {
   const size = fc.oneof(fc.nat(10), fc.nat(BATCH_BYTES), fc.nat(3 * BATCH_BYTES));

@@ -11,6 +11,8 @@ import type { OutputFile } from '../../ports/index.ts';
 interface Context<Piece> {
   /** Gets each batch of pieces, with their SHA-256. */
   readonly onPieces?: (pieces: readonly Piece[], digests: readonly Uint8Array[]) => void;
+  /** Whether `onPieces` uses the SHA-256 of this piece. Other pieces get a checksum, which costs far less. */
+  readonly needsDigest?: (piece: Piece) => boolean;
   /** Called with the number of bytes that were read since the last call. */
   readonly onBytes: (bytes: number) => void;
   readonly signal: AbortSignal;
@@ -23,7 +25,7 @@ interface Context<Piece> {
 export async function hashPieces<Piece extends { readonly bytes: number }>(
   file: Pick<OutputFile, 'hash'>,
   pieces: Iterable<Piece>,
-  { onPieces, onBytes, signal }: Context<Piece>,
+  { onPieces, needsDigest = () => onPieces !== undefined, onBytes, signal }: Context<Piece>,
 ): Promise<Uint8Array> {
   let chain: Uint8Array | undefined;
   let digest: Uint8Array | undefined;
@@ -31,7 +33,8 @@ export async function hashPieces<Piece extends { readonly bytes: number }>(
   for (const batch of batchesOf(pieces)) {
     signal.throwIfAborted();
     const sizes = batch.map(({ bytes }) => bytes);
-    const found = await file.hash(offset, sizes, chain, signal);
+    const sums = batch.map((piece) => !needsDigest(piece));
+    const found = await file.hash(offset, sizes, chain, signal, sums);
     onPieces?.(batch, found.pieces);
     ({ chain } = found);
     digest = found.digest.slice();

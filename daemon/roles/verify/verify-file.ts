@@ -189,6 +189,7 @@ class Checking {
         : await hashPieces(this.#opened, ggufPieces(gguf, wanted !== undefined), {
             ...this.#context,
             onPieces,
+            needsDigest: ({ kind }) => wanted !== undefined || kind === 'padding',
           });
     const sha256 = hex(digest);
     if (!isReported) this.#compareWhole(sha256);
