@@ -22,7 +22,6 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { fillInstallScript } from '../../proto/system/install-scripts.ts';
 import { root } from '../support/built.ts';
-import { makeUser, type User } from '../support/install/installed.ts';
 import {
   addBuild,
   MIRRORED_NODE,
@@ -31,6 +30,12 @@ import {
   serveFolder,
   sha256Of,
 } from '../support/install/node-mirror.ts';
+import {
+  type Equipment,
+  type Machine,
+  makeScriptMachine,
+  write,
+} from '../support/install/script-machine.ts';
 import {
   editPackage,
   makeOldPackage,
@@ -43,75 +48,14 @@ import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 
 const TEMPLATE = join(root, 'cli/installer/install.sh');
-const COMMANDS = [
-  ...['cat', 'curl', 'dash', 'df', 'dirname', 'getconf', 'grep', 'gzip', 'head', 'mkdir'],
-  ...['mktemp', 'mv', 'rm', 'rmdir', 'sed', 'sha256sum', 'sleep', 'tar', 'tr', 'uname'],
-];
 const FOLDER = '.local/lib/quantd';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let files: Served;
 const at = (name: string): string => join(scratch.path, name);
 
-function write(path: string, text: string | Uint8Array): string {
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(path, text, { mode: 0o755 });
-  return path;
-}
-
-interface Machine extends User {
-  /** Runs a command line, in which $FILES is the folder with the packages. @returns all that it prints */
-  must(line: string): Promise<string>;
-  /** The same for one that must fail. @returns its standard error */
-  refuse(line: string): Promise<string>;
-  /** Every path in the home. */
-  list(): string[];
-}
-
-interface Equipment {
-  readonly hasNode?: boolean;
-  readonly hasNpm?: boolean;
-  readonly without?: readonly string[];
-  readonly commands?: readonly string[];
-  /** Shell scripts that stand in for commands. */
-  readonly mocks?: Readonly<Record<string, string>>;
-  readonly before?: readonly string[];
-}
-
-async function makeMachine(equipment: Equipment = {}): Promise<Machine> {
-  const { hasNode = true, hasNpm = false, without = [], mocks = {}, before = [] } = equipment;
-  const commands = [...COMMANDS, ...(equipment.commands ?? [])].filter(
-    (command) => !without.includes(command) && !(command in mocks),
-  );
-  const user = await makeUser(hasNode ? process.execPath : undefined, {
-    commands,
-    before,
-    ...(hasNpm ? {} : { npm: null }),
-  });
-  onTestFinished(user.remove);
-  for (const [name, script] of Object.entries(mocks))
-    write(join(user.tools, name), `#!/bin/sh\n${script}\n`);
-  const environment = {
-    FILES: scratch.path,
-    QUANTD_NODE_MIRROR: `${files.url}/node`,
-    PATH: `${user.home}/npm packages/bin:${user.home}/.local/bin:${user.tools}`,
-  };
-  const run = (line: string) => user.run(['dash', '-ec', line], environment);
-  return {
-    ...user,
-    must: async (line) => {
-      const { code, stdout, stderr } = await run(line);
-      expect(code, stdout + stderr).toBe(0);
-      return stdout + stderr;
-    },
-    refuse: async (line) => {
-      const { code, stdout, stderr } = await run(line);
-      expect(code, stdout + stderr).toBe(3);
-      return stderr;
-    },
-    list: () => readdirSync(user.home, { recursive: true, encoding: 'utf8' }).sort(),
-  };
-}
+const makeMachine = (equipment: Equipment = {}): Promise<Machine> =>
+  makeScriptMachine({ path: scratch.path, url: files.url }, equipment);
 
 const INSTALL = 'dash "$FILES/install.sh"';
 const INSTALL_OLD = `${INSTALL} "$FILES/old.tgz"`;

@@ -25,8 +25,6 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { codeOfEnd } from '../../../../cluster-tests/support/fault-code.ts';
 import { SourceModified, SourceTouched } from '../../../../proto/source-changed.ts';
 import type { Source } from '../../../ports/index.ts';
-import { DigestCache } from './digest-cache.ts';
-import { OpenFiles } from './open-files.ts';
 import { changeLinks } from './own-links.ts';
 import { openSource, openSourceDirectory, openSourceFile } from './source-directory.ts';
 
@@ -385,68 +383,6 @@ test('hashes a file again if it was rewritten with the same size and mtime', asy
     const source = await openDir(join(top, 'digests.json'));
     expect(await source.digest('a')).toBe(createHash('sha256').update(text).digest('hex'));
   }
-});
-
-const identity = { bytes: 1, mtimeNs: 2n, ctimeNs: 4n, inode: 3n };
-const zeros = '0'.repeat(64);
-
-test.each([
-  ['invalid JSON', 'x'],
-  ['an object', '{}'],
-  ['wrong digests', '[["1 2 3 /a","xyz"]]'],
-  ['wrong entries', '[["1 2 3 /a"],7,null]'],
-])('a cache that holds %s counts as empty and is replaced', async (_, text) => {
-  const file = join(top, 'digests.json');
-  await writeFile(file, text);
-  const cache = new DigestCache(file);
-  expect(await cache.find('/a', identity)).toBeUndefined();
-  await cache.remember('/a', identity, zeros);
-  expect(await new DigestCache(file).find('/a', identity)).toBe(zeros);
-});
-
-test('concurrently cached digests are all kept', async () => {
-  const file = join(top, 'digests.json');
-  const cache = new DigestCache(file);
-  const paths = Array.from({ length: 20 }, (_, index) => `/${index}`);
-  await Promise.all(paths.map((path) => cache.remember(path, identity, zeros)));
-  for (const path of paths) {
-    expect(await new DigestCache(file).find(path, identity)).toBe(zeros);
-  }
-});
-
-test('no more files stay open than allowed, and none is closed under a reader', async () => {
-  const paths = Array.from({ length: 10 }, (_, index) => join(dir, `${index}`));
-  await Promise.all(paths.map((path) => writeFile(path, path)));
-  const files = new OpenFiles(3);
-  const readAll = () =>
-    Promise.all(paths.map((path) => files.use(path, (handle) => handle.readFile('utf8'))));
-  expect(await readAll()).toEqual(paths);
-  expect(files.count).toBeLessThanOrEqual(3);
-  await files.close();
-  expect(files.count).toBe(0);
-});
-
-// Method: one reader waits between its two reads until all other files have been opened.
-test('a file with a pending read is not closed to free a handle', async () => {
-  const paths = ['0', '1', '2', '3'].map((name) => join(dir, name));
-  await Promise.all(paths.map((path) => writeFile(path, 'abc')));
-  const files = new OpenFiles(2);
-  const [slow = '', ...others] = paths;
-  const size = await files.use(slow, async (handle) => {
-    for (const path of others) await files.use(path, (other) => other.stat());
-    return (await handle.stat()).size;
-  });
-  expect(size).toBe(3);
-  await files.close();
-});
-
-test('a file that cannot be opened is tried again the next time', async () => {
-  const files = new OpenFiles(3);
-  const size = (path: string) => files.use(path, async (handle) => (await handle.stat()).size);
-  await expect(size(join(dir, 'a'))).rejects.toThrow('ENOENT');
-  await writeFile(join(dir, 'a'), 'abc');
-  expect(await size(join(dir, 'a'))).toBe(3);
-  await files.close();
 });
 
 // A file of 3 GiB that takes no disk: offsets above 2^31 must reach the system call whole.
