@@ -5,16 +5,20 @@
  * @module-tag long
  */
 
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { resultsOf } from '../download/streamed.ts';
 import { root } from '../support/built.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
-import { allocatedBytes } from '../support/disk-use.ts';
+import { allocatedBytes, usedBytes, watchDisk } from '../support/disk-use.ts';
+import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { withSmallDisk } from '../support/small-disk.ts';
 import { sampleCases } from '../support/soak.ts';
 
 const TEXT = ['--chunks', '18', '--ctx', '16'];
@@ -109,6 +113,42 @@ test('a plain type is the same with a new and with a cached imatrix, and so is i
   const file = events.find((event) => event.type === 'output')?.path ?? '';
   await expectSameResults(['score', file, ...TEXT]);
 });
+
+test.skipIf(requireOrSkip('a nearly full disk', whyNoRoot()))(
+  '--best on the smallest disk that it accepts needs one more read, and leaves the reserve free',
+  async () => {
+    await withSmallDisk(at('full'), '2g', async ({ path }) => {
+      const data = join(path, 'data');
+      const up = ['up', '--ram', '512MiB', '--threads', '2'];
+      const daemon = await startDaemon(up, { data, environment: pretendMemory(1.95) });
+      const args = ['quantize', at('model'), ...BEST, '--out', join(path, 'out'), '--json'];
+      const leaveFree = (bytes: number): void => {
+        const size = usedBytes(path) + RESERVE_BYTES + bytes;
+        execFileSync('mount', ['-o', `remount,size=${size}`, path]);
+      };
+      let [refused, accepted] = [0, 2 ** 25];
+      while (accepted - refused > 2 ** 19) {
+        const bytes = (refused + accepted) / 2;
+        leaveFree(bytes);
+        const dryRun = startRun([...args, '--dry-run'], data);
+        await dryRun.done;
+        const fits = dryRun.events.find((event) => event.type === 'estimate')?.faults.length === 0;
+        [refused, accepted] = fits ? [refused, bytes] : [bytes, accepted];
+      }
+      // A run writes its record before it checks the disk.
+      leaveFree(accepted + 2 ** 16);
+      const usedBefore = allocatedBytes(path);
+      const { done, events } = startRun(args, data);
+      const peakBytes = await watchDisk([path], done, 20);
+      await done;
+      await daemon.stop();
+      const notices = events.flatMap((event) => (event.type === 'notice' ? [event.text] : []));
+      expect(notices).toContainEqual(expect.stringMatching(/reads the source 4 times.* only 3$/));
+      expect(peakBytes - usedBefore).toBeLessThanOrEqual(accepted);
+      expect(resultsOf(events)).toEqual(resultsOf(await run('ordinary', ['quantize', ...BEST])));
+    });
+  },
+);
 
 const COMMANDS = [
   ['imatrix', '--calibration', 'default', '--chunks', '17', '--ctx', '16'],

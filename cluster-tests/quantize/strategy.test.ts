@@ -153,7 +153,14 @@ function describeHome(home: Home): RunConditions {
   };
 }
 
-function summarize({ stream, windowLayers, sharesSweeps, overlaps }: Strategy): string {
+function summarize({
+  stream,
+  windowLayers,
+  sharesSweeps,
+  defersScore,
+  overlaps,
+}: Strategy): string {
+  if (defersScore) return 'shared sweeps, but not for the score';
   if (stream !== undefined) return stream.homes?.holdsSource ? 'pooled' : 'streamed';
   const sweeps = sharesSweeps ? 'shared sweeps' : 'windows';
   const order = windowLayers === undefined ? 'one window' : sweeps;
@@ -191,12 +198,16 @@ test.each<[string, Home, string]>([
   ['--best with ample memory', { ...best, from: 'disk', memory: 128 }, 'windows'],
   ['--best with little memory', { ...best, from: 'disk' }, 'shared sweeps'],
   ['--best whose outputs do not fit', { ...best, from: 'disk', disk: 15 }, 'shared sweeps'],
-  ['--best that only just fits', { ...best, from: 'disk', disk: 19.7 }, 'windows'],
+  [
+    '--best that only just fits',
+    { ...best, from: 'disk', disk: 19.7 },
+    'shared sweeps, but not for the score',
+  ],
   ['--best from a hub', best, 'shared sweeps, during the download'],
   [
     '--best that has begun with separate passes',
     { ...best, from: 'disk', begun: { storedLayers: 1, hasSeparatePasses: true } },
-    'windows',
+    'shared sweeps, but not for the score',
   ],
   ['--best on one disk of 30 GiB', { ...best, disk: 30 }, 'streamed'],
   ['--best on large machines', { ...best, memory: 128, workerDisks: [500, 500] }, 'one window'],
@@ -215,16 +226,23 @@ test.each<[string, Home, string]>([
   expect(summarize(chooseStrategy(describeHome(home)))).toBe(expected);
 });
 
-test('a run that only just fits says how much space would save its extra reads', () => {
+test('a run that only just fits reads the source once more, and says how much space would save that', () => {
   const describe = (disk: number): string | undefined => {
     const run = describeHome({ ...best, from: 'disk', disk });
     return describeExtraReads(run.spec, chooseStrategy(run));
   };
   const text = describe(19.7) ?? '';
-  expect(text).toMatch(/reads the source \d\d times; .* needs only 3$/);
+  expect(text).toMatch(/reads the source 4 times; .* needs only 3$/);
   const [, size, unit] = /free ([\d.]+) ([MG])iB/.exec(text) ?? [];
   const missingGib = Number(size) / (unit === 'M' ? 1024 : 1);
   expect(describe(19.7 + 1.01 * missingGib)).toBeUndefined();
+});
+
+test('no size of the disk makes a large source take a read for each probe', () => {
+  for (let disk = 16; disk < 24; disk += 0.1) {
+    const strategy = chooseStrategy(describeHome({ ...best, from: 'disk', disk }));
+    expect(strategy.sharesSweeps, `${disk} GiB`).toBe(true);
+  }
 });
 
 test.each<[string, Home, WindowOverlap]>([

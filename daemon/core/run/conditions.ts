@@ -99,7 +99,7 @@ export interface BegunWindows {
   readonly storedLayers?: number | undefined;
   readonly homes?: HomePlan | undefined;
   readonly stream?: { readonly layers: number; readonly prefetches: boolean } | undefined;
-  /** Whether each pass had a sweep of its own. */
+  /** Whether some passes had sweeps of their own. */
   readonly hasSeparatePasses?: boolean;
 }
 

@@ -75,11 +75,13 @@ function sumBytes(spec: RunSpec, homes: readonly LayerHome[]): number {
   return homes.reduce((sum, home) => sum + layerBytes(spec, home), 0);
 }
 
+type Sweeps = Pick<Strategy, 'sharesSweeps' | 'defersScore'>;
+
 /** Tells the user how much space would save reads of the source. Undefined if none would. */
 export function describeExtraReads(spec: RunSpec, strategy: Strategy): string | undefined {
-  const count = (sharesSweeps: boolean): number =>
-    Object.values(countReads(spec, { sharesSweeps })).reduce((sum, reads) => sum + reads, 0);
-  const [reads, least] = [count(false), count(true)];
+  const count = (sweeps: Sweeps): number =>
+    Object.values(countReads(spec, sweeps)).reduce((sum, reads) => sum + reads, 0);
+  const [reads, least] = [count(strategy), count({ sharesSweeps: true })];
   const { sharingShortfallBytes: missing } = strategy;
   if (missing === undefined || reads <= least) return undefined;
   return `the disk is nearly full, so this run reads the source ${reads} times; free ${sizeText(missing)} before you start it, and it needs only ${least}`;
@@ -88,7 +90,7 @@ export function describeExtraReads(spec: RunSpec, strategy: Strategy): string | 
 /** How often each stage of a single machine reads a source that the page cache cannot hold. Hashing is not counted. */
 export function countReads(
   { passes, scoreChunks, plainTypes }: RunSpec,
-  { sharesSweeps }: Pick<Strategy, 'sharesSweeps'>,
+  { sharesSweeps, defersScore = false }: Sweeps,
 ): Record<'search' | 'measure' | 'quantize' | 'score', number> {
   const { calibration, search, score } = passes;
   const [isScored, plain] = [scoreChunks !== undefined, Number(plainTypes.size > 0)];
@@ -108,6 +110,6 @@ export function countReads(
     search: Number(search !== undefined),
     measure: Number(calibrates),
     quantize: Number(!calibrates),
-    score: plain + Number(isScored && !calibrates),
+    score: plain + Number(isScored && (defersScore || !calibrates)),
   };
 }

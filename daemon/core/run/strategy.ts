@@ -10,6 +10,7 @@ import { countMissingBytes, missingSpace, type WrittenPart } from '../estimate/d
 import { totalBytes } from './byte-ranges.ts';
 import type { Disks, HomePlan, RunConditions, WeightFiles } from './conditions.ts';
 import {
+  activationBytes,
   calibrationBytes,
   joinScoreWindows,
   largestGramBytes,
@@ -54,6 +55,8 @@ export interface Strategy {
   readonly countsOnWorkers?: true;
   /** Whether passes share their sweeps, because each sweep downloads the source or reads it from the disk again. */
   readonly sharesSweeps: boolean;
+  /** Set if the score reads the source in a sweep of its own, because the disk has no space to share that one. */
+  readonly defersScore?: boolean;
   /** The space that is missing for shared sweeps, if they would save reads from the disk. */
   readonly sharingShortfallBytes?: number;
   readonly loading: Loading;
@@ -72,6 +75,9 @@ export interface Strategy {
  * quantizes that one. With `all`, a cluster starts all its passes, and each chunk follows as soon as it can.
  */
 export type WindowOverlap = 'none' | 'blocks' | 'all';
+
+/** Which passes of a run in windows share their sweeps. */
+type Sharing = 'all' | 'all-but-score' | 'none';
 
 export interface Overlaps {
   /** The source is hashed while the run is planned. */
@@ -196,10 +202,23 @@ function planStored(run: RunConditions): Strategy {
     return deletesGram || isLarge ? { ...single, countsOnWorkers: true } : single;
   // Passes in one window would give the layers other homes than they have in several.
   const mayShare = (isLarge || canPlanHomes(run) || !!begun.homes) && !begun.hasSeparatePasses;
-  const shared = mayShare ? planWindows(run, true) : undefined;
+  const shared = mayShare ? planWindows(run, 'all') : undefined;
   if (shared !== undefined && hasSpace(shared)) return shared;
-  const separate = deletesGram ? planWindows(run, false) : single;
+  const separate = planSeparate(run, single, { deletesGram, isLarge });
   return shared === undefined ? separate : fallBack(shared, separate, { deletesGram, isLarge });
+}
+
+/** Only the score's share of a sweep takes more space, since the search ends before the calibration stores anything. */
+function planSeparate(
+  run: RunConditions,
+  single: Strategy,
+  { deletesGram, isLarge }: Record<'deletesGram' | 'isLarge', boolean>,
+): Strategy {
+  if (isLarge && !run.machines.isCluster && run.spec.passes.calibration !== undefined) {
+    const deferred = planWindows(run, 'all-but-score');
+    if (deletesGram || hasSpace(deferred)) return deferred;
+  }
+  return deletesGram ? planWindows(run, 'none') : single;
 }
 
 /** Shared sweeps store more activations. Without space for those, a slow run is better than none. */
@@ -244,12 +263,16 @@ function planSingle(run: RunConditions): Strategy {
   return { windows: [ALL_LAYERS], sharesSweeps: false, loading: 'on-demand', overlaps, disk };
 }
 
-function planWindows(run: RunConditions, sharesSweeps: boolean): Strategy {
+function planWindows(run: RunConditions, sharing: Sharing): Strategy {
   const { weights, disks, machines, begun } = run;
+  const sharesSweeps = sharing !== 'none';
   const smallest = weights.cutWindows();
   const download = { name: 'download', bytes: weights.missingBytes, disk: disks.data };
   const required = [disks.outputs, download, ...disks.head];
-  const listParts = sharesSweeps ? listSharedParts : listStagedParts;
+  const listParts: typeof listSharedParts =
+    sharing === 'all'
+      ? listSharedParts
+      : (_, joined, overlap) => listStagedParts(run, joined, overlap, sharesSweeps);
   const placeIn = planHomes(run, smallest);
   const fits = (layers: number, isPipelined: boolean): boolean => {
     const joined = joinWindows(smallest, layers);
@@ -286,7 +309,8 @@ function planWindows(run: RunConditions, sharesSweeps: boolean): Strategy {
     pagesSums: pagesSums(run, windows),
   };
   const overlaps = { ...defaultOverlaps(run), windows: overlap };
-  return { windows, windowLayers, sharesSweeps, loading, homes, overlaps, disk };
+  const defersScore = sharing === 'all-but-score';
+  return { windows, windowLayers, sharesSweeps, defersScore, loading, homes, overlaps, disk };
 }
 
 /** A resumed run keeps its plan of the disks, but its machines may have less memory now. */
@@ -299,17 +323,31 @@ function listStagedParts(
   { spec, disks: { data, out }, machines }: RunConditions,
   windows: readonly LayerWindow[],
   overlap: WindowOverlap,
+  sharesSweeps: boolean,
 ): WrittenPart[] {
   const overlaps = overlap === 'blocks';
-  const { calibrating, scoring } = storedSourceBytes(spec, windows, machines, overlaps);
-  const sums = Math.max(calibrating, scoring);
-  const scored = overlaps ? joinScoreWindows(spec, windows) : windows;
+  const stored = storedSourceBytes(spec, windows, machines, overlaps);
+  const swept = sharesSweeps ? countSweptBytes(spec) : { calibrating: 0, scoring: 0 };
+  const scoring = stored.scoring + swept.scoring;
+  const sums = Math.max(stored.calibrating + swept.calibrating, scoring);
+  const scored = overlaps && !sharesSweeps ? joinScoreWindows(spec, windows) : windows;
   const freed = data?.id === out?.id ? sums - scoring : 0;
   return [
     { name: 'sums', bytes: sums, disk: data },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
     { name: 'trials', bytes: Math.max(0, plainTypesBytes(spec, scored) - freed), disk: out },
   ];
+}
+
+/** In windows, the search and the source's pass of the score store activations. These are the bytes beyond the space of other passes. */
+function countSweptBytes(spec: RunSpec): Record<'calibrating' | 'scoring', number> {
+  const { calibration, search, score } = spec.passes;
+  const searchTokens = Math.max(0, (search?.tokens ?? 0) - (calibration?.tokens ?? 0));
+  const isScoredAlone = spec.scoreChunks !== undefined && spec.plainTypes.size === 0;
+  return {
+    calibrating: activationBytes(spec, searchTokens),
+    scoring: isScoredAlone ? activationBytes(spec, score?.tokens ?? 0) : 0,
+  };
 }
 
 /** Shared sweeps store what a stream does, and also a window of the plain types. */

@@ -235,7 +235,7 @@ async function calibrateAndQuantize(
     const drafts = await openDrafts(run, outputs, calibrator);
     let bad: BadChunks | undefined;
     try {
-      const ahead = drafts ? await referenceTasks(run) : [];
+      const ahead = drafts && !run.strategy.defersScore ? await referenceTasks(run) : [];
       bad = await runWindows(run, { calibrator, blocks: drafts?.blocks, ahead });
     } finally {
       await drafts?.close(bad !== undefined || run.homes.provenance.hasTaintedPasses);

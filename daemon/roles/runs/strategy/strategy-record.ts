@@ -64,9 +64,9 @@ export class StrategyRecord {
   }
 
   async writeWindows(strategy: Strategy): Promise<void> {
-    const { windowLayers, sharesSweeps, stream, homes } = strategy;
+    const { windowLayers, sharesSweeps, defersScore, stream, homes } = strategy;
     const folder = this.findFolder(strategy);
-    if (sharesSweeps && !stream) await folder.writeJson(SHARES_SWEEPS, true);
+    if (sharesSweeps && !defersScore && !stream) await folder.writeJson(SHARES_SWEEPS, true);
     if (homes !== undefined) await folder.writeJson(HOMES, homes);
     if (windowLayers !== undefined) await folder.writeJson(WINDOW_LAYERS, windowLayers);
     if (stream !== undefined) await folder.writeJson(PREFETCHES, stream.prefetches);
