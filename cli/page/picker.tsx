@@ -80,10 +80,13 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
     if (purpose === 'source' && kind === 'gguf') pick(path);
     else open(path);
   };
+  // The listing of a new folder is its nearest parent's, which must not pass for its contents.
+  const isNew = purpose === 'output' && listing?.missing !== undefined;
+  const shown = isNew ? { ...listing, parent: listing.path, entries: [], omitted: 0 } : listing;
   return (
     <dialog ref={dialog} aria-labelledby="picker" onClose={onClose}>
       <h2 id="picker">{TEXTS[purpose].title}</h2>
-      <Location text={location} parent={listing?.parent} onEdit={setLocation} onOpen={open} />
+      <Location text={location} parent={shown?.parent} onEdit={setLocation} onOpen={open} />
       {fault && <Fault fault={fault} />}
       <p class="quiet small about-path" role="status">
         {listing?.missing !== undefined && TEXTS[purpose].missing}
@@ -99,7 +102,7 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
             </li>
           ))}
         </ul>
-        <Entries listing={listing} hasFiles={purpose === 'source'} onEnter={enter} />
+        <Entries listing={shown} hasFiles={purpose === 'source'} onEnter={enter} />
       </div>
       <div class="buttons end">
         <label class="hidden-folders">

@@ -125,6 +125,7 @@ describe.skipIf(requireOrSkip('the form in a browser', whyNoBrowser))('the form'
     await page.keyboard.insertText('mine');
     await page.keyboard.press('Enter');
     await sees(page, 'This folder is new.');
+    expect(await page.getByRole('button', { name: 'inside' }).count()).toBe(0);
     await look(page, 'new-folder');
     await press(page, 'Use this folder');
     await sees(page, join(desk.home, '.cache/mine'));
