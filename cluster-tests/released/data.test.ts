@@ -141,11 +141,11 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
   }
 
   if (isSince(version, '0.9.0')) {
-    test('repeating the command of a --best release keeps its file', async () => {
+    test('repeating the command of a --best release keeps its file, and points to update', async () => {
       const before = digestsOf(at('releases', 'Best-GGUF'));
       const options = '--name Best --type Q2_K --best --ctx 64 --chunks 4 --no-score'.split(' ');
-      const events = await run('laptop', 'release', QWEN3, ...options, '--out', 'releases');
-      expect(events('done')).toMatchObject([{ unitsMade: 0 }]);
+      const repeated = run('laptop', 'release', QWEN3, ...options, '--out', 'releases');
+      await expect(repeated).rejects.toThrow(/quantd update .*QD-6001/);
       expect(digestsOf(at('releases', 'Best-GGUF'))).toEqual(before);
     });
 

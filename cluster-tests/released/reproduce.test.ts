@@ -57,6 +57,8 @@ describe.each(['verify', 'reproduce'])('%s with the source', (command) => {
     ['0.3.0', 'Mixed-GGUF', QWEN3],
     ['0.4.0', 'Best-GGUF', QWEN3],
     ['0.5.0', 'Best-GGUF', QWEN3],
+    ['0.6.0', 'Best-GGUF', QWEN3],
+    ['0.9.0', 'Best-GGUF', QWEN3],
     ['0.9.0', 'Refined-GGUF', QWEN3],
   ])('names %s at once for %s', async (version, release, source) => {
     const result = await run(command, unpack(version, release), source);
@@ -69,24 +71,33 @@ describe.each(['verify', 'reproduce'])('%s with the source', (command) => {
   });
 
   test.each([
-    ['0.1.0', 'Measured-GGUF', GEMMA],
-    ['0.2.0', 'Measured-GGUF', GEMMA],
-    ['0.6.0', 'Best-GGUF', QWEN3],
     ['0.7.0', 'Pruned-GGUF', QWEN3],
     ['0.8.0', 'Pruned-GGUF', QWEN3],
-    ['0.9.0', 'Best-GGUF', QWEN3],
   ])('finds the same tensors as %s in %s', async (version, release, source) => {
     const result = await run(command, unpack(version, release), source);
     expect(result).toMatchObject({ code: 0, faults: [] });
   });
 });
 
-test('a calibrated release of 0.1.0 is reproduced from its lockfile and text', async () => {
+test.each(['0.1.0', '0.2.0'])(
+  'a release that %s calibrated in floats is verified from its imatrix, but not reproduced',
+  async (version) => {
+    const folder = unpack(version, 'Measured-GGUF');
+    expect(await run('verify', folder, GEMMA)).toMatchObject({ code: 0, faults: [] });
+    expect(await run('reproduce', folder, GEMMA)).toMatchObject({
+      code: 6,
+      faults: [{ code: 'QD-6530', hint: expect.stringContaining(`quantd ${version}`) }],
+      hasComputed: false,
+    });
+  },
+);
+
+test('the lockfile of 0.1.0 names its version without any GGUF', async () => {
   const folder = join(scratch.path, 'lockfile-only');
   cpSync(fixture('released/0.1.0/release'), folder, { recursive: true });
   expect(await run('reproduce', folder)).toMatchObject({
-    code: 0,
-    report: { isSame: true, madeBy: '0.1.0' },
+    code: 6,
+    faults: [{ code: 'QD-6530', hint: expect.stringContaining('quantd 0.1.0') }],
   });
 });
 

@@ -21,7 +21,7 @@ beforeAll(async () => {
 });
 afterAll(() => me.close());
 
-test('a release of 0.9.0 keeps its tensors', async () => {
+test('a release of 0.9.0 keeps its tensors, until a type is added', async () => {
   const archive = join(root, 'fixtures/released/0.9.0/data.tar.gz');
   execFileSync('tar', ['-xzf', archive, '-C', me.at('old')]);
   const folder = me.at('old/releases/Best-GGUF');
@@ -46,6 +46,13 @@ test('a release of 0.9.0 keeps its tensors', async () => {
   expect(tensorsOf(me.lock('me/old'))).toEqual(tensorsOf(before));
   expect(me.card('me/old')).toContain('Be mine');
   await me.run(['verify', 'me/old', '--download']);
+
+  // A new type would need another imatrix than the old files have.
+  const add = ['update', 'me/old', ...source, '--add', 'Q4_K_M', '--out', me.at('new'), '--yes'];
+  await me.run(add, 'QD-6902');
+  expect(tensorsOf(me.lock('me/old'))).toEqual(tensorsOf(before));
+  await me.run([...add, '--overwrite']);
+  await me.run(['verify', 'me/old', '--download', ...source]);
 });
 
 soakTest('split files get a new header, and the mmproj file stays', async () => {

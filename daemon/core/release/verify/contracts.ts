@@ -52,12 +52,28 @@ export function checkQuantizing(file: LockFile, { selfTests }: Pick<Program, 'se
  */
 export function checkContracts(file: LockFile, program: Program): Finding[] {
   checkQuantizing(file, program);
-  const { name, operations = {} } = file.lock.contracts.measuring;
+  const { name, operations } = file.lock.contracts.measuring;
+  // Only 0.1.0 lists no operations.
+  if (operations === undefined && file.lock.calibration !== undefined)
+    throw otherContract(file, { key: 'measuring', why: 'it was calibrated in floating point' });
   checkPairs(file, [
     ['measuring.name', name, CONTRACT],
-    ...pairsOf('measuring.operations', operations, program.selfTests.operations),
+    ...pairsOf('measuring.operations', operations ?? {}, program.selfTests.operations),
   ]);
   return compareProducer(file, program.build);
+}
+
+/** Whether this program would compute the release's imatrix and blocks in the same way. */
+export function computesAlike(file: LockFile, program: Program): boolean {
+  // After an update, the contracts no longer describe the tensors that an earlier version has made.
+  if (file.lock.earlier !== undefined) return false;
+  try {
+    checkContracts(file, program);
+    return true;
+  } catch (error) {
+    if (error instanceof FaultError) return false;
+    throw error;
+  }
 }
 
 function checkPairs(file: LockFile, pairs: readonly Pair[]): void {

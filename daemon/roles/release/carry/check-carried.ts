@@ -38,6 +38,8 @@ export interface Now {
   readonly hasTexts: boolean;
   /** Whether any other output is made, which takes the same calibration. */
   readonly makesOthers: boolean;
+  /** Whether this program has the arithmetic that the release was made with. */
+  readonly computesAlike: boolean;
 }
 
 export interface CarryCheck {
@@ -62,7 +64,8 @@ export async function checkCarried(
   if (carried.kept.length === 0) return { changedFiles, headers: [], why: undefined };
   const early =
     whyOtherWeights(lock, changedFiles, described.model) ??
-    whyOtherMeasurement(lock, carried.outputs, request, now.outputs.isImproved === true);
+    whyOtherMeasurement(lock, carried.outputs, request, now.outputs.isImproved === true) ??
+    whyOtherArithmetic(lock, now);
   if (early !== undefined) return { changedFiles, headers: [], why: early };
   const headers = await carried.planHeaders(described, optionsOf(request));
   const first = headers.find(({ locked }) => !isCompanion(locked.file, described.name));
@@ -82,6 +85,12 @@ export async function checkCarried(
   if (ofConfig !== undefined || !needsTokens || !carried.outputs.some(dependsOnImatrix))
     return { ...check, why: ofConfig };
   return { ...check, why: await whyOtherTokens(lock, now, measuredKeys, session) };
+}
+
+/** New outputs take the imatrix that the carried ones were made with, so it must come out the same. */
+function whyOtherArithmetic({ calibration }: PureLock, now: Now): string | undefined {
+  const isOther = calibration !== undefined && now.makesOthers && !now.computesAlike;
+  return isOther ? 'this version of quantd calibrates or refines in another way' : undefined;
 }
 
 async function whyOtherTokens(

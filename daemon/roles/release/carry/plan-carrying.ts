@@ -14,7 +14,7 @@ import type { Recipe } from '../../../core/recipe/recipe.ts';
 import { otherOption } from '../../../core/release/added-types.ts';
 import { updateFaults } from '../../../core/release/update/faults.ts';
 import { withMeasuredKeys } from '../../../core/release/update/measured-keys.ts';
-import { checkContracts } from '../../../core/release/verify/contracts.ts';
+import { computesAlike } from '../../../core/release/verify/contracts.ts';
 import { assert } from '../../../util/assert.ts';
 import {
   type CheckedRequest,
@@ -64,7 +64,7 @@ export interface PlannedCarrying {
   readonly isCurrent: boolean;
 }
 
-/** @throws FaultError otherTensors, otherPlan, otherContract */
+/** @throws FaultError otherTensors, otherPlan */
 export async function planCarrying(
   session: Session,
   checked: CheckedRequest,
@@ -108,15 +108,13 @@ export async function planCarrying(
     files: await inputs.listNow(session, whole.described, earlier.lockFile.lock),
     hasTexts: updating?.hasInputs ?? true,
     makesOthers: work.hasRun || updating === undefined,
+    computesAlike: computesAlike(earlier.lockFile, ports),
   };
   const check = await checkCarried(carried, now, session);
   if (updating === undefined) await refuseOtherBytes(carried, request, check, inputs, ports);
   const isCurrent = updating?.onPlanned(work, check, session) === false;
   if (check.why !== undefined && !isCurrent)
     throw new FaultError(updateFaults.otherTensors, { why: check.why });
-  // New outputs take the imatrix that the carried ones were made with, so it must come out the same.
-  if (work.hasRun && work.kept.length > 0 && lock?.calibration)
-    checkContracts(earlier.lockFile, ports);
   const selection = await select(check.measuredKeys);
   return { selection, work, carried: work.kept.length > 0 ? carried : undefined, isCurrent };
 }
