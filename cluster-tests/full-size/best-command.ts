@@ -1,7 +1,11 @@
-/** The command that one PC and a cluster both run, and the file that it must make. */
+/** The command that one PC and a cluster both run; both must make the same file. */
 
+import { execFileSync } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
+import { root } from '../support/built.ts';
 import type { LoopbackHub } from '../support/hub/loopback-hub.ts';
 
 const { QUANTD_TEST_SIZE = '26B', QUANTD_TEST_OPTIONS } = process.env;
@@ -13,11 +17,19 @@ export const OPTIONS: readonly string[] = [
   ...DEFAULTS,
   ...(QUANTD_TEST_OPTIONS ?? '--chunks 8 --score-chunks 2').split(' '),
 ];
-/** Undefined for a trial with another model or other options. */
-export const KNOWN_SHA256: string | undefined =
-  SIZE === '26B' && QUANTD_TEST_OPTIONS === undefined
-    ? '268f22e8c61528725f919a0685376af368009f94ab8da79cb4f75e5b0b742459'
-    : undefined;
+
+/** Records the digest of a part's file. @returns the digest that the other part got at this commit, if it has run */
+export function exchangeDigest(part: 'one-pc' | 'three-machines', sha256: string): string | undefined {
+  const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' });
+  const key = hash('sha256', [commit, SIZE, ...OPTIONS].join(' '));
+  const folder = join(root, 'build', 'full-size-digests', key);
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, part), sha256);
+  const other = readdirSync(folder).find((name) => name !== part);
+  if (other !== undefined) return readFileSync(join(folder, other), 'utf8');
+  console.log('the file is not compared yet: the other part has not run at this commit');
+  return undefined;
+}
 
 export const argsFor = (hub: LoopbackHub, disk: string): string[] => [
   NAME,

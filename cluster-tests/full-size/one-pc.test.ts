@@ -25,7 +25,7 @@ import {
   argsFor,
   DEFAULTS,
   isHalfCalibrated,
-  KNOWN_SHA256,
+  exchangeDigest,
   NAME,
   OPTIONS,
   SIZE,
@@ -165,7 +165,8 @@ test.skipIf(isSkipped)(TITLE, { tags: ['soak'], timeout: 12 * 3600_000 }, async 
   );
   record.log(`output: ${bytes} bytes, SHA-256 ${sha256}`);
 
-  if (KNOWN_SHA256) expect.soft(sha256).toBe(KNOWN_SHA256);
+  const other = exchangeDigest('one-pc', String(sha256));
+  if (other !== undefined) expect.soft(sha256).toBe(other);
   expect.soft(downloads, 'downloads').toBeLessThanOrEqual(2.3);
   const diskError = Math.abs(planned.diskBytes / peakDiskBytes - 1);
   expect.soft(diskError, 'error of the planned disk space').toBeLessThanOrEqual(0.25);

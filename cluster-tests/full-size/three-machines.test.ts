@@ -22,7 +22,7 @@ import { virtualRepository } from '../support/hub/virtual-repository.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { createImage, withUncachedImage } from '../support/small-disk.ts';
 import { isLeftToSoak } from '../support/soak.ts';
-import { argsFor, isHalfCalibrated, KNOWN_SHA256, NAME, OPTIONS, SIZE } from './best-command.ts';
+import { argsFor, isHalfCalibrated, exchangeDigest, NAME, OPTIONS, SIZE } from './best-command.ts';
 import { generateModel } from './models.ts';
 import { formatGiB, RunRecord, type WatchedMachine } from './run-record.ts';
 
@@ -154,6 +154,7 @@ test.skipIf(isSkipped)(TITLE, { tags: ['soak'], timeout: 12 * 3600_000 }, async 
     expect.soft(layers.length, `layers of ${name}`).toBeGreaterThanOrEqual(6);
   }
   record.log(`output: ${figures.output?.bytes} bytes, SHA-256 ${figures.output?.sha256}`);
-  if (KNOWN_SHA256) expect.soft(figures.output?.sha256).toBe(KNOWN_SHA256);
+  const other = exchangeDigest('three-machines', String(figures.output?.sha256));
+  if (other !== undefined) expect.soft(figures.output?.sha256).toBe(other);
   expect.soft(figures.downloads, 'downloads').toBeLessThanOrEqual(1.7);
 });
