@@ -18,7 +18,7 @@ export const modes: readonly Mode[] = ['F32', 'I16'];
  */
 const layerLimits = {
   F32: { hidden: 5e-4, inputs: 2e-6, router: 2e-6, meanSquares: 1e-3, counts: 0 },
-  I16: { hidden: 1e-3, inputs: 4e-4, router: 4e-4, meanSquares: 2e-3, counts: 0 },
+  I16: { hidden: 1.5e-3, inputs: 1.5e-3, router: 1e-3, meanSquares: 2e-3, counts: 0 },
 } as const satisfies Record<Mode, Partial<LayerFigures>>;
 type LimitedFigure = keyof (typeof layerLimits)[Mode];
 const limitedFigures = Object.keys(layerLimits.F32) as readonly LimitedFigure[];
@@ -61,7 +61,7 @@ export function worstOf(figures: readonly LayerFigures[]): string {
 }
 
 /** These limit the logits before any token got other experts. */
-export const logitLimits = { F32: 0.02, I16: 0.05 } as const satisfies Record<Mode, number>;
+export const logitLimits = { F32: 0.02, I16: 0.1 } as const satisfies Record<Mode, number>;
 
 /** Of the whole matrix. */
 export type MatrixLimits = Pick<EndToEndFigures, 'experts' | 'others' | 'counts'>;

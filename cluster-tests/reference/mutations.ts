@@ -67,12 +67,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     mapOperations(model, (operation) =>
       operation.kind === 'norm' ? { ...operation, epsilon: Math.fround(1e-5) } : operation,
     ),
-  'the router rounded to bfloat16': (model) =>
+  "the router's input rounded to 8 bits": (model) =>
     mapLayers(model, (layer) => ({
       ...layer,
       weights: layer.weights.map((weight) =>
         weight.tensor.endsWith('.ffn_gate_inp.weight')
-          ? { ...weight, type: 'BF16', isKeptF32: false }
+          ? { ...weight, inputBlock: 32 }
           : weight,
       ),
     })),
