@@ -17,6 +17,14 @@ bool IsBadSpreadHalf(const uint8_t* words) {
   return (bits & kHalfExponent) == kHalfExponent;
 }
 
+QuantizeRows ChooseQuantizer(const Kernels& kernels, const QuantizeRequest& request,
+                             const Target& target) {
+  const bool is_weighted = request.importance != nullptr;
+  const QuantizeRows rough = kernels.make[target.format].rough;
+  if (rough != nullptr && is_weighted && target.is_refined && request.gram != nullptr) return rough;
+  return FindQuantizer(kernels, target.format, is_weighted);
+}
+
 bool IsBadBlock(const Format& format, const uint8_t* block) {
   const uint8_t* at = block + format.check_at[0];
   if (format.check == Check::kFourNibbles) return IsBadSpreadHalf(at);
@@ -63,7 +71,7 @@ bool MakeSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
     const Target& target = request.targets[t];
     const Format& format = kFormats[target.format];
     uint8_t* into = target.into + span.start / format.block_elements * format.block_bytes;
-    const QuantizeRows make = FindQuantizer(kernels, target.format, request.importance != nullptr);
+    const QuantizeRows make = ChooseQuantizer(kernels, request, target);
     size_t made = count;
     if (request.form.has_scales_apart && request.format == kMXFP4 && target.format == kMXFP4) {
       JoinBlocks(StoredOf(request), span.start / request.columns, span.rows, into);
@@ -240,7 +248,7 @@ bool MakeRows(const Kernels& kernels, const QuantizeRequest& request, const Targ
   const size_t count = rows * request.columns;
   const auto* const bytes = reinterpret_cast<const uint8_t*>(values);
   if (kernels.find_non_finite[kF32](bytes, count) < count) return false;
-  const QuantizeRows make = FindQuantizer(kernels, target.format, request.importance != nullptr);
+  const QuantizeRows make = ChooseQuantizer(kernels, request, target);
   if (make(values, rows, request.columns, request.importance, into) < count) return false;
   const size_t blocks = count / kFormats[target.format].block_elements;
   return FindBadBlock(kernels, target.format, into, blocks) == blocks;

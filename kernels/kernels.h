@@ -33,17 +33,30 @@ using FindNonFinite = size_t (*)(const uint8_t* source, size_t count);
 // Row stride of a Gram matrix: not a power of two, to avoid cache conflicts.
 inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
 
-// A run of at most kBlockElementsMax columns of some rows, whose blocks are refined (refine.h).
+// The most rows that descend together. The integer matmul takes as many at a time.
+inline constexpr size_t kStripRows = 128;
+// What a row keeps from one pass to the next: a word for each column of a run, and its scales.
+inline constexpr size_t kKeptWords = kBlockElementsMax + 48;
+// The most lanes of any instruction set.
+inline constexpr size_t kLanesMax = 16;
+
+// One pass over a run of at most kBlockElementsMax columns, in a strip of rows (refine.h).
 struct DescentRequest {
   uint32_t format;
   size_t rows;
   size_t columns;
   const float* gram;  // (columns, kRefinedStride): of these columns with each other.
-  const float* slopes;   // (rows, kBlockElementsMax): the errors of whole rows times G.
-  float* errors;         // (rows, kBlockElementsMax); they follow the blocks.
-  uint8_t* blocks;
+  // (columns), or null. Each slope grows by this times its source weight.
+  const float* pulls;
+  const float* values;  // (rows, value_stride): the source weights.
+  size_t value_stride;
+  uint8_t* blocks;  // The first pass reads them, and the last one writes them.
   size_t row_bytes;
-  bool is_first_pass;  // Then the slopes lack the run's own errors, which count as it reaches them.
+  // (columns, kStripRows). It brings the slopes from the runs behind, and takes the new errors.
+  float* strip;
+  int32_t* kept;  // kKeptWords for each row, up to a multiple of kLanesMax rows.
+  int pass;       // Even passes go from left to right.
+  bool is_last_pass;
 };
 
 inline constexpr size_t kUpdateRows = 4;
@@ -64,6 +77,8 @@ struct UpdateTile {
 struct Quantizer {
   QuantizeRows plain;
   QuantizeRows weighted;
+  // A faster form of `weighted` that tries fewer scales, for blocks that will be refined.
+  QuantizeRows rough = nullptr;
 };
 
 struct Kernels {
@@ -72,9 +87,9 @@ struct Kernels {
   DequantizeBlocks dequantize[kFormatCount];
   FindNonFinite find_non_finite[kPlainCount];
   void (*descend)(const DescentRequest& request);
-  // into[c] = from[c] · (factor · factors[c]), from and to bfloat16.
+  // into[c] = from[c] · (factor · factors[c]), from bfloat16.
   void (*scale_gram_row)(const uint8_t* from, float factor, const float* factors, size_t count,
-                         uint16_t* into);
+                         float* into);
   void (*add_update)(const UpdateTile& tile);
 };
 

@@ -87,6 +87,6 @@
     {"far values", true,
      "3776df6b97445892b20eecf5d2a418b470819a02ebe31b10637c97e766cc840c"},
     {"refined", true,
-     "e3f78ba249dac48fe0ed67378bba74f40a9c6fce5de8a9213e7166081cc5388f"},
+     "e68b20eb1b1ebc2637869d351f9f9efab834fac7b96ce49010c9e69fd6c7f901"},
     {"scaled", true,
-     "0ad991ca44dd9bbb4f9fe585434c309b4d127279ac44683398cc3b2f0bca5b7a"},
+     "632ef6ce0e40a34db0624f148532c5320c6fb52ee4885a60d83b5518f28f7fe8"},

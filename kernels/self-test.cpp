@@ -184,10 +184,13 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   Sha256Start(state);
   for (uint32_t format = 0; format < kFormatCount; ++format) {
     if (!IsRefinable(format)) continue;
-    // IQ2 needs importance.
-    const float* const importance = IsIq2(format) ? ones.data() : nullptr;
+    // IQ2 and the rough quantizers need importance.
+    const QuantizeRows rough = kernels.make[format].rough;
+    const float* const importance = IsIq2(format) || rough != nullptr ? ones.data() : nullptr;
+    const QuantizeRows make =
+        rough != nullptr ? rough : FindQuantizer(kernels, format, importance != nullptr);
     uint8_t blocks[kRows * kWidth];
-    FindQuantizer(kernels, format, importance != nullptr)(values, kRows, kWidth, importance, blocks);
+    make(values, kRows, kWidth, importance, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
                {format, kRows, kWidth, gram.data(), values, blocks}, [] { return true; });
     const Format& row = kFormats[format];

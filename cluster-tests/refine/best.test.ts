@@ -54,7 +54,7 @@ afterAll(() => scratch.remove());
 
 test('the file has the bytes that lockfiles depend on', () => {
   expect(digestsOf(at('alone')).get(FILE)).toBe(
-    '853f4935ff069075c4fd9b6e4770be8d78eb65414928b1e3e37fba05f1629710',
+    '65788c8951198dac4827a449b3bee187062030100905e2052ce95e689562e418',
   );
   const recipe = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
   expect(recipe).toMatch(/^recipe = 6$.*^searched = true\nscale = true\nrefine = true$/ms);
@@ -211,7 +211,7 @@ test('heads that are rounded together have the pinned bytes, and their release v
   await run(release('heads'), 'heads-data');
   const folder = at('heads', 'm-GGUF');
   expect(digestsOf(folder).get(FILE)).toBe(
-    '4ef365f2faa7dde46690bfb2f7ad7dc19da1da66da1d399a4b8d38852edb0e63',
+    '7751963b64d90845a0c1170431f640f7d4274cdf4e82c987c266fc13f8baf75b',
   );
   expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"headWidth"');
   await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'heads-data');
@@ -238,7 +238,7 @@ test('a wide down projection is split into spans, and its release verifies', asy
   await run(release('wide', '--keep-moments'), 'wide-data');
   const folder = at('wide', 'm-GGUF');
   expect(digestsOf(folder).get(FILE)).toBe(
-    '9b57e2cf78a6682d3f2bce7228ad1a61e765abdcb2a72504acf63d58afcae8c6',
+    '180075899deef2411cec62e660716556049bf4d4234c732b55a1c80decb3c1eb',
   );
   expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"span": 1536');
   await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'wide-data');

@@ -70,8 +70,8 @@ test('IQ2 is refined too', async () => {
 });
 
 test.each([
-  ['Q4_K_M_R', 'dc4c38eb1ece6c91016a0b03a350a2d8f956f4334dee7067e09e37e14a9fc6c1'],
-  ['IQ2_XS_R', '3e1c97a5f2b39ecaa0601af79482182d68400e28592c66caa0cfba304d692e18'],
+  ['Q4_K_M_R', '08be376aadeaca5f785f60210448d46dcba64fed6cc1de0f52ef1f1003b04775'],
+  ['IQ2_XS_R', 'e2fb40e430e49666a5e4e7057e35c6f30204086b71f123903157f395dd858e64'],
 ])('%s has the tensors that lockfiles depend on', async (type, digest) => {
   const { tensors } = await readGguf(at('two', `m-${type}.gguf`));
   const bytes = Buffer.concat(tensors.map((tensor) => tensor.bytes));

@@ -61,9 +61,22 @@ struct GramKernel {
   void (*add)(const GramChunk& chunk, size_t strip, size_t top, size_t bottom, float* triangle);
 };
 
+// A matmul whose weights are rounded once and kept, and whose rows lie side by side.
+struct StripKernel {
+  // Of one rounded block, which has up to 256 columns of up to kIntegerRows rows.
+  size_t block_bytes;
+  // `weights` is (columns, kIntegerRows), and `block` is aligned to 64.
+  void (*round)(const float* weights, size_t columns, size_t rows, uint8_t* block);
+  // into (tokens, kIntegerRows) += the packed tokens times consecutive blocks. `into` is aligned to 64,
+  // and has space for whole panels of tokens.
+  void (*add)(const uint8_t* packed, size_t tokens, size_t columns, const uint8_t* blocks, size_t rows,
+              float* into);
+};
+
 struct IntegerMatmuls {
   MatmulKernel matmuls[kWeightTypes];  // Indexed by WeightType.
   GramKernel gram;
+  StripKernel strips;
   // into (tokens, count) += the packed tokens times weights (depth, count), for a backward pass.
   // count <= kIntegerRows, and depth <= kTransposedDepthMax.
   void (*add_transposed)(const uint8_t* packed, size_t tokens, size_t depth, const float* weights,

@@ -18,6 +18,7 @@ template <int W>
 constexpr int kSideOf = W == 1 ? 1 : 4;
 
 constexpr AffineSearch kSearchImportance = {-0.9f, 0.05f, 36};
+constexpr AffineSearch kSearchRough = {-0.9f, 0.225f, 8};
 
 // The blocks of one call of a kernel that are in lanes; unused lanes repeat the last block, and
 // write its bytes once more.

@@ -13,10 +13,11 @@
 namespace quantd::QUANTD_ISA {
 namespace {
 
-// Every super-block of the rows, kWidth at a time.
+// Every super-block of the rows, kWidth at a time. `weighted` is the search with importance.
 template <class Type>
 size_t QuantizeSuperBlocks(const float* values, size_t rows, size_t columns,
-                           const float* importance, uint8_t* into) {
+                           const float* importance, uint8_t* into,
+                           const AffineSearch& weighted = kSearchImportance) {
   const size_t in_row = columns / 256;
   const size_t total = rows * in_row;
   size_t column = 0;  // Of the super-blocks of a row.
@@ -33,10 +34,10 @@ size_t QuantizeSuperBlocks(const float* values, size_t rows, size_t columns,
                                                   : lanes.importance[l - 1];
       if (used) column = column + 1 == in_row ? 0 : column + 1;
     }
-    const uint32_t out_of_reach = Type::Make(lanes);
+    const uint32_t out_of_reach = Type::Make(lanes, weighted);
     for (int l = 0; kWidth > 1 && l < lanes.count; ++l) {
       if ((out_of_reach >> l & 1u) == 0) continue;
-      Type::Make(Lanes<1>{{lanes.values[l]}, {lanes.importance[l]}, {lanes.into[l]}, 1});
+      Type::Make(Lanes<1>{{lanes.values[l]}, {lanes.importance[l]}, {lanes.into[l]}, 1}, weighted);
     }
   }
   return rows * columns;
@@ -67,6 +68,21 @@ size_t QuantizeQ4_K(const float* values, size_t rows, size_t columns, const floa
 size_t QuantizeQ5_K(const float* values, size_t rows, size_t columns, const float* importance,
                     uint8_t* into) {
   return QuantizeSuperBlocks<SixBitType<31>>(values, rows, columns, importance, into);
+}
+
+size_t QuantizeRoughQ2_K(const float* values, size_t rows, size_t columns,
+                         const float* importance, uint8_t* into) {
+  return QuantizeSuperBlocks<TwoBitType>(values, rows, columns, importance, into, kSearchRough);
+}
+
+size_t QuantizeRoughQ4_K(const float* values, size_t rows, size_t columns,
+                         const float* importance, uint8_t* into) {
+  return QuantizeSuperBlocks<SixBitType<15>>(values, rows, columns, importance, into, kSearchRough);
+}
+
+size_t QuantizeRoughQ5_K(const float* values, size_t rows, size_t columns,
+                         const float* importance, uint8_t* into) {
+  return QuantizeSuperBlocks<SixBitType<31>>(values, rows, columns, importance, into, kSearchRough);
 }
 
 }  // namespace quantd::QUANTD_ISA

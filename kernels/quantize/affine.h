@@ -11,6 +11,9 @@ QuantizeFunction QuantizeQ5_1;
 QuantizeFunction QuantizeQ2_K;
 QuantizeFunction QuantizeQ4_K;
 QuantizeFunction QuantizeQ5_K;
+QuantizeFunction QuantizeRoughQ2_K;
+QuantizeFunction QuantizeRoughQ4_K;
+QuantizeFunction QuantizeRoughQ5_K;
 
 }  // namespace quantd::QUANTD_ISA
 

@@ -41,7 +41,7 @@ struct TwoBitType {
 
   template <int W>
   QUANTD_LANE static uint32_t Fit(const Float<W>* x, Float<W> squares, const Lanes<W>& lanes,
-                                  AffineFit<W>* fits) {
+                                  const AffineSearch& weighted, AffineFit<W>* fits) {
     constexpr int kSide = kSideOf<W>;
     const bool plain = lanes.importance[0] == nullptr;
     const Float<W> sigma2 = squares * Float<W>::Set(0x1p-8f);
@@ -53,19 +53,18 @@ struct TwoBitType {
             FitAffine<16, 3, true, kSide>(values, WeighByMagnitude{}, kSearchQ2_K, fits + j);
       } else {
         out_of_reach |= FitAffine<16, 3, false, kSide>(
-            values, WeighSubBlocks<W>{lanes.importance, 16 * j, sigma2}, kSearchImportance,
-            fits + j);
+            values, WeighSubBlocks<W>{lanes.importance, 16 * j, sigma2}, weighted, fits + j);
       }
     }
     return out_of_reach;
   }
 
   template <int W>
-  static __attribute__((noinline)) uint32_t Make(const Lanes<W>& lanes) {
+  static __attribute__((noinline)) uint32_t Make(const Lanes<W>& lanes, const AffineSearch& weighted) {
     Float<W> x[256];
     const Float<W> squares = LoadAndSquare<256>(lanes.values, x);
     AffineFit<W> fits[16];
-    const uint32_t out_of_reach = Fit(x, squares, lanes, fits);
+    const uint32_t out_of_reach = Fit(x, squares, lanes, weighted, fits);
 
     Float<W> scales[16];
     Float<W> minima[16];

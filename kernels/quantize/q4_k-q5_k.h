@@ -112,7 +112,8 @@ QUANTD_LANE void PackPair(const Int<W>* levels, Int<W>* nibbles, Int<W>* fifths)
 
 // Loads W super-blocks and fits their sub-blocks. x (256), fits (8).
 template <int kLevels, int W>
-QUANTD_LANE uint32_t FitSixBit(const Lanes<W>& lanes, Float<W>* x, AffineFit<W>* fits) {
+QUANTD_LANE uint32_t FitSixBit(const Lanes<W>& lanes, const AffineSearch& weighted, Float<W>* x,
+                               AffineFit<W>* fits) {
   constexpr int kSide = kSideOf<W>;
   const bool plain = lanes.importance[0] == nullptr;
   Float<W> sigma2;
@@ -132,8 +133,7 @@ QUANTD_LANE uint32_t FitSixBit(const Lanes<W>& lanes, Float<W>* x, AffineFit<W>*
           values, WeighByMean<W>{means}, kSearchSixBit<kLevels>, fits + j);
     } else {
       out_of_reach |= FitAffine<32, kLevels, false, kSide>(
-          values, WeighSubBlocks<W>{lanes.importance, 32 * j, sigma2}, kSearchImportance,
-          fits + j);
+          values, WeighSubBlocks<W>{lanes.importance, 32 * j, sigma2}, weighted, fits + j);
     }
   }
   return out_of_reach;
@@ -146,10 +146,10 @@ struct SixBitType {
   static constexpr int kWords = 4 + kFifths + 32;
 
   template <int W>
-  static __attribute__((noinline)) uint32_t Make(const Lanes<W>& lanes) {
+  static __attribute__((noinline)) uint32_t Make(const Lanes<W>& lanes, const AffineSearch& weighted) {
     Float<W> x[256];
     AffineFit<W> fits[8];
-    const uint32_t out_of_reach = FitSixBit<kLevels>(lanes, x, fits);
+    const uint32_t out_of_reach = FitSixBit<kLevels>(lanes, weighted, x, fits);
 
     Float<W> scales[8];
     Float<W> minima[8];

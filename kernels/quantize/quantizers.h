@@ -23,7 +23,7 @@ using FindFunction = size_t(const uint8_t* source, size_t count);
 // coordinate-descent.cpp
 void Descend(const DescentRequest& request);
 void ScaleGramRow(const uint8_t* from, float factor, const float* factors, size_t count,
-                  uint16_t* into);
+                  float* into);
 // lora/add-update.cpp
 void AddUpdate(const UpdateTile& tile);
 

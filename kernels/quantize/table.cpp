@@ -10,7 +10,7 @@ namespace quantd::QUANTD_ISA {
 const Kernels kKernels = {
     QUANTD_TEXT(QUANTD_ISA),
     {
-        // plain, weighted
+        // plain, weighted, rough
         /* F32     */ {QuantizeF32, nullptr},
         /* F16     */ {QuantizeF16, nullptr},
         /* BF16    */ {QuantizeBF16, nullptr},
@@ -19,10 +19,10 @@ const Kernels kKernels = {
         /* Q5_0    */ {QuantizeQ5_0, QuantizeQ5_0},
         /* Q5_1    */ {QuantizeQ5_1, QuantizeQ5_1},
         /* Q8_0    */ {QuantizeQ8_0, nullptr},
-        /* Q2_K    */ {QuantizeQ2_K, QuantizeQ2_K},
+        /* Q2_K    */ {QuantizeQ2_K, QuantizeQ2_K, QuantizeRoughQ2_K},
         /* Q3_K    */ {QuantizeQ3_K, QuantizeQ3_K},
-        /* Q4_K    */ {QuantizeQ4_K, QuantizeQ4_K},
-        /* Q5_K    */ {QuantizeQ5_K, QuantizeQ5_K},
+        /* Q4_K    */ {QuantizeQ4_K, QuantizeQ4_K, QuantizeRoughQ4_K},
+        /* Q5_K    */ {QuantizeQ5_K, QuantizeQ5_K, QuantizeRoughQ5_K},
         /* Q6_K    */ {QuantizeQ6_K, QuantizeQ6_K},
         /* IQ2_XXS */ {nullptr, QuantizeIQ2_XXS},
         /* IQ2_XS  */ {nullptr, QuantizeIQ2_XS},

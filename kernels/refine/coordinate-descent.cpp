@@ -25,7 +25,7 @@ void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) 
     F tile[kTile];
 #pragma GCC unroll 16
     for (int c = 0; c < kTile; ++c) tile[c] = sums[first + c];
-#pragma GCC unroll 2
+#pragma GCC unroll 4
     for (int k = 0; k < count; ++k) {
 #pragma GCC unroll 16
       for (int c = 0; c < kTile; ++c) tile[c] = Fma(u[k], F::Set(gram[c * kRefinedStride + k]), tile[c]);
@@ -41,12 +41,12 @@ struct Stretch {
   const float* gram;  // Of its first column with itself.
   const float* inverses;  // Of the diagonal.
   F* slopes;
-  F* added;  // To the errors.
+  F* errors;
 
   F Gram(int j, int k) const { return F::Set(gram[j * kRefinedStride + k]); }
   // The error of column j grows by so much. Only the columns from `next` on still need their slopes.
   void Add(int j, F error, int next) const {
-    added[j] = added[j] + error;
+    errors[j] = errors[j] + error;
     for (int k = next; k < count; ++k) slopes[k] = Fma(error, Gram(j, k), slopes[k]);
   }
 };
@@ -55,58 +55,114 @@ class RunDescent {
  public:
   explicit RunDescent(const DescentRequest& request)
       : request_(request), columns_(static_cast<int>(request.columns)), p_(request.format) {
-    for (int c = 0; c < columns_; ++c) inverses_[c] = 1.0f / request.gram[c * kRefinedStride + c];
+    for (int c = 0; c < columns_; ++c) {
+      const float diagonal = request.gram[c * kRefinedStride + c];
+      // A column without any weight takes no step.
+      inverses_[c] = diagonal > 0x1p-60f ? 1.0f / diagonal : 0.0f;
+    }
   }
 
-  // Lanes without a row repeat the last one.
+  // Takes the rows from `first` on. Lanes without a row repeat the last one.
   void Run(size_t first) {
     const int rows = request_.rows - first < W ? static_cast<int>(request_.rows - first) : W;
-    const float* slopes[W];
-    const float* errors[W];
+    const float* values[W];
+    uint8_t* blocks[W];
     for (int l = 0; l < W; ++l) {
       const size_t row = first + static_cast<size_t>(l < rows ? l : rows - 1);
-      p_.Read(request_.blocks + row * request_.row_bytes, columns_, l, rows_.of[l]);
-      slopes[l] = request_.slopes + row * kRun;
-      errors[l] = request_.errors + row * kRun;
+      values[l] = request_.values + row * request_.value_stride;
+      blocks[l] = request_.blocks + row * request_.row_bytes;
     }
-    rows_.Load(columns_, p_.level);
-    LoadElements<W>(slopes, 0, columns_, slopes_);
-    for (int c = 0; c < columns_; ++c) added_[c] = Zero();
+    LoadElements<W>(values, 0, columns_, values_);
+    int32_t* const kept = request_.kept + first * kKeptWords;
+    if (request_.pass == 0) {
+      ReadBlocks(blocks);
+    } else {
+      Restore(kept);
+    }
+    float* const strip = request_.strip + first;
+    for (int c = 0; c < columns_; ++c) slopes_[c] = F::Load(strip + c * kStripRows);
     const int sub = p_.ranges.sub_block;
-    if (request_.is_first_pass) LoadElements<W>(errors, 0, columns_, errors_);
-    for (int at = 0; at < columns_; at += sub) StepSubBlock(at);
-    rows_.Store(p_.level, columns_);
-    for (int l = 0; l < rows; ++l) {
-      p_.Write(request_.blocks + (first + l) * request_.row_bytes, columns_, l, rows_.of[l]);
+    const bool is_forward = request_.pass % 2 == 0;
+    for (int done = 0; done < columns_; done += sub) {
+      const int at = is_forward ? done : columns_ - sub - done;
+      FindSlopes(at, is_forward ? 0 : at + sub, done);
+      StepSubBlock(at);
     }
-    rows_.Store(added_, columns_);
-    for (int l = 0; l < rows; ++l) {
-      float* const row = request_.errors + (first + l) * kRun;
-      for (int c = 0; c < columns_; c += W) {
-        (F::Load(row + c) + F::Load(rows_.of[l] + c)).Store(row + c);
-      }
-    }
+    for (int c = 0; c < columns_; ++c) errors_[c].Store(strip + c * kStripRows);
+    if (request_.is_last_pass) return WriteBlocks(blocks, rows);
+    Keep(kept);
   }
 
  private:
+  void ReadBlocks(uint8_t* const* blocks) {
+    for (int l = 0; l < W; ++l) p_.Read(blocks[l], columns_, l, rows_.of[l]);
+    rows_.Load(columns_, p_.level);
+    for (int c = 0; c < columns_; ++c) ahead_[c] = Zero();
+  }
+
+  void WriteBlocks(uint8_t* const* blocks, int rows) {
+    rows_.Store(p_.level, columns_);
+    for (int l = 0; l < rows; ++l) p_.Write(blocks[l], columns_, l, rows_.of[l]);
+  }
+
+  // A column's word has two bfloat16 numbers: its slope from the columns ahead, and its level, which is exact.
+  void Keep(int32_t* kept) const {
+    for (int c = 0; c < columns_; ++c) {
+      const I slope = (Bits(ahead_[c]) + I::Set(0x8000)) & I::Set(-0x10000);
+      (slope | ShiftRight<16>(Bits(p_.level[c]))).Store(kept + c * W);
+    }
+    memcpy(kept + kRun * W, &p_.scales, sizeof p_.scales);
+  }
+
+  void Restore(const int32_t* kept) {
+    for (int c = 0; c < columns_; ++c) {
+      const I word = I::Load(kept + c * W);
+      ahead_[c] = FromBits(word & I::Set(-0x10000));
+      p_.level[c] = FromBits(ShiftLeft<16>(word));
+    }
+    memcpy(&p_.scales, kept + kRun * W, sizeof p_.scales);
+  }
+
+  // Completes the slopes of the sub-block at `at`. This pass has left `done` columns behind, from `behind` on.
+  void FindSlopes(int at, int behind, int done) {
+    const int count = p_.ranges.sub_block;
+    const float* const gram = request_.gram + at * kRefinedStride;
+    AddProduct(gram + behind, errors_ + behind, done, count, slopes_ + at);
+    const Fit fit = FitAt(at);
+    for (int j = at; j < at + count; ++j) {
+      errors_[j] = values_[j] - Fma(fit.Factor(), p_.level[j], fit.Offset());
+      // What is behind now will be ahead in the next pass.
+      const F from_ahead = ahead_[j];
+      ahead_[j] = slopes_[j];
+      slopes_[j] = slopes_[j] + from_ahead;
+    }
+    for (int j = at; j < at + count && request_.pulls != nullptr; ++j) {
+      slopes_[j] = Fma(F::Set(request_.pulls[j]), values_[j], slopes_[j]);
+    }
+    AddProduct(gram + at, errors_ + at, count, count, slopes_ + at);
+  }
+
+  Fit FitAt(int at) const {
+    const int block = at / p_.block;
+    const int sub = at / p_.ranges.sub_block;
+    return {p_.scales.d[block], p_.scales.scale[sub], p_.scales.m[block], p_.scales.minimum[sub]};
+  }
+
   void StepSubBlock(int at) {
     const Ranges& r = p_.ranges;
     const int count = r.sub_block;
-    const float* const gram = request_.gram + at * kRefinedStride;
-    // The first pass counts the errors of a sub-block from here on.
-    for (int j = at; j < at + count; ++j) counted_[j] = request_.is_first_pass ? errors_[j] : Zero();
-    AddProduct(gram, counted_, request_.is_first_pass ? at + count : at, count, slopes_ + at);
-    const Stretch stretch = {count, gram + at, inverses_ + at, slopes_ + at, added_ + at};
-    F& scale = p_.scale[at / count];
+    const float* const gram = request_.gram + at * kRefinedStride + at;
+    const Stretch stretch = {count, gram, inverses_ + at, slopes_ + at, errors_ + at};
+    F& scale = p_.scales.scale[at / count];
     const bool refits = r.levels != Levels::kGrid;
     if (refits) RefitSubBlock(stretch, at);
     if (p_.block == count) {
       StepBlock(stretch, at);
     } else if (!refits) {
-      for (int j = 0; j < count; ++j) u_[j] = p_.d[0] * p_.level[at + j];
+      for (int j = 0; j < count; ++j) u_[j] = p_.scales.d[0] * p_.level[at + j];
       Step(stretch, scale, [&](F to) { return NearestStep(to, r.scale_low, r.scale_high); });
     }
-    const F factor = p_.d[at / p_.block] * scale;
+    const F factor = p_.scales.d[at / p_.block] * scale;
     if (p_.grid.columns == 8) {
       for (int j = 0; j < count; j += 8) StepPoint<8>(stretch, j, factor, p_.level + at + j);
     } else if (p_.grid.columns == 4) {
@@ -116,17 +172,16 @@ class RunDescent {
     } else {
       StepCodes<Levels::kEven>(stretch, factor, p_.level + at);
     }
-    for (int j = at; j < at + count; ++j) counted_[j] = counted_[j] + added_[j];
   }
 
   // Quantizes the weights that the slopes ask for, and keeps the result if it lowers the error.
   void RefitSubBlock(const Stretch& s, int at) {
-    F& d = p_.d[at / p_.block];
-    F& m = p_.m[at / p_.block];
-    F& scale = p_.scale[at / s.count];
-    F& minimum = p_.minimum[at / s.count];
+    F& d = p_.scales.d[at / p_.block];
+    F& m = p_.scales.m[at / p_.block];
+    F& scale = p_.scales.scale[at / s.count];
+    F& minimum = p_.scales.minimum[at / s.count];
     F* const levels = p_.level + at;
-    const Fit from = {d, scale, m, minimum};
+    const Fit from = FitAt(at);
     F current[kSubBlockMax];
     F wanted[kSubBlockMax];
     F importance[kSubBlockMax];
@@ -155,7 +210,7 @@ class RunDescent {
     for (int j = 0; j < s.count; ++j) {
       levels[j] = Select(gains, found[j], levels[j]);
       s.slopes[j] = s.slopes[j] - Select(gains, y_[j], Zero());
-      s.added[j] = s.added[j] - Select(gains, u_[j], Zero());
+      s.errors[j] = s.errors[j] - Select(gains, u_[j], Zero());
     }
   }
 
@@ -177,11 +232,11 @@ class RunDescent {
   // Of the block that starts at `at`.
   void StepBlock(const Stretch& block, int at) {
     const int sub = p_.ranges.sub_block;
-    for (int j = 0; j < block.count; ++j) u_[j] = p_.scale[(at + j) / sub] * p_.level[at + j];
-    Step(block, p_.d[at / p_.block], NearestHalf);
+    for (int j = 0; j < block.count; ++j) u_[j] = p_.scales.scale[(at + j) / sub] * p_.level[at + j];
+    Step(block, p_.scales.d[at / p_.block], NearestHalf);
     if (!p_.has_m) return;
-    for (int j = 0; j < block.count; ++j) u_[j] = p_.minimum[(at + j) / sub];
-    Step(block, p_.m[at / p_.block], NearestHalf);
+    for (int j = 0; j < block.count; ++j) u_[j] = p_.scales.minimum[(at + j) / sub];
+    Step(block, p_.scales.m[at / p_.block], NearestHalf);
   }
 
   // Of a number that the weights grow with by u_.
@@ -202,7 +257,7 @@ class RunDescent {
     const F taken = Select(gains, step, Zero());
     for (int j = 0; j < s.count; ++j) {
       s.slopes[j] = s.slopes[j] - taken * y_[j];
-      s.added[j] = s.added[j] - taken * u_[j];
+      s.errors[j] = s.errors[j] - taken * u_[j];
     }
   }
 
@@ -211,21 +266,21 @@ class RunDescent {
   void StepCodes(const Stretch& s, F factor, F* levels) const {
     const LevelRounder<kLevels> rounder(p_.ranges);
     const F inverse = Select(factor == Zero(), Zero(), F::Set(1.0f) / factor);
-    F errors[kSubBlockMax];
+    F added[kSubBlockMax];
     for (int first = 0; first < s.count; first += kTile) {
       F slopes[kTile];
 #pragma GCC unroll 16
       for (int i = 0; i < kTile; ++i) slopes[i] = s.slopes[first + i];
-      AddProduct(s.gram + first * kRefinedStride, errors, first, kTile, slopes);
+      AddProduct(s.gram + first * kRefinedStride, added, first, kTile, slopes);
 #pragma GCC unroll 16
       for (int i = 0; i < kTile; ++i) {
         const int j = first + i;
         const F to = rounder.Nearest(Fma(slopes[i], inverse * F::Set(s.inverses[j]), levels[j]));
-        errors[j] = factor * (levels[j] - to);
+        added[j] = factor * (levels[j] - to);
         levels[j] = to;
-        s.added[j] = s.added[j] + errors[j];
+        s.errors[j] = s.errors[j] + added[j];
 #pragma GCC unroll 16
-        for (int k = i + 1; k < kTile; ++k) slopes[k] = Fma(errors[j], s.Gram(j, first + k), slopes[k]);
+        for (int k = i + 1; k < kTile; ++k) slopes[k] = Fma(added[j], s.Gram(j, first + k), slopes[k]);
       }
     }
   }
@@ -311,9 +366,9 @@ class RunDescent {
   Parts<W> p_;
   Rows<W> rows_;
   F slopes_[kRun];
-  F errors_[kRun];  // Before the sweep.
-  F added_[kRun];
-  F counted_[kRun];  // The errors that the given slopes leave out.
+  F values_[kRun];
+  F errors_[kRun];
+  F ahead_[kRun];  // The slopes from the columns ahead.
   float inverses_[kRun];  // Of the diagonal.
   F u_[kRun];
   F y_[kRun];
@@ -327,11 +382,10 @@ void Descend(const DescentRequest& request) {
 }
 
 void ScaleGramRow(const uint8_t* __restrict from, float factor, const float* __restrict factors,
-                  size_t count, uint16_t* __restrict into) {
+                  size_t count, float* __restrict into) {
   for (size_t c = 0; c < count; ++c) {
     const float value = FloatOf(uint32_t{LoadU16(from + 2 * c)} << 16);
-    // Ties go away from zero, which takes a third of the instructions of ties to even.
-    into[c] = static_cast<uint16_t>((BitsOf(value * (factor * factors[c])) + 0x8000) >> 16);
+    into[c] = value * (factor * factors[c]);
   }
 }
 

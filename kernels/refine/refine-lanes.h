@@ -6,6 +6,7 @@
 #ifndef QUANTD_REFINE_REFINE_LANES_H_
 #define QUANTD_REFINE_REFINE_LANES_H_
 
+#include "kernels.h"
 #include "quantize/block-lanes.h"
 #include "quantize/iq/codebook-grids.h"
 #include "quantize/iq/codebooks.h"
@@ -136,11 +137,11 @@ class Parts {
     for (int at = 0; at < columns; at += block, bytes += of.block_bytes) {
       Fields fields = {};
       Layout<false>(bytes, fields).Transfer(format);
-      SetLane(d[at / block], lane, FloatFromHalf(LoadU16(bytes + of.check_at[0])));
-      SetLane(m[at / block], lane, has_m ? FloatFromHalf(LoadU16(bytes + of.check_at[1])) : 0.0f);
+      SetLane(scales.d[at / block], lane, FloatFromHalf(LoadU16(bytes + of.check_at[0])));
+      SetLane(scales.m[at / block], lane, has_m ? FloatFromHalf(LoadU16(bytes + of.check_at[1])) : 0.0f);
       for (int j = 0, sub = at / ranges.sub_block; j < block / ranges.sub_block; ++j, ++sub) {
-        SetLane(scale[sub], lane, ranges.scale_low + (fields.scales[j] ^ ScaleSign()));
-        SetLane(minimum[sub], lane, ranges.minimum_high - fields.minima[j]);
+        SetLane(scales.scale[sub], lane, ranges.scale_low + (fields.scales[j] ^ ScaleSign()));
+        SetLane(scales.minimum[sub], lane, ranges.minimum_high - fields.minima[j]);
       }
       if (ranges.levels == Levels::kGrid) {
         ReadGrid(fields, levels);
@@ -158,8 +159,8 @@ class Parts {
     for (int at = 0; at < columns; at += block, bytes += of.block_bytes) {
       Fields fields = {};
       for (int j = 0, sub = at / ranges.sub_block; j < block / ranges.sub_block; ++j, ++sub) {
-        fields.scales[j] = Byte(GetLane(scale[sub], lane) - ranges.scale_low) ^ ScaleSign();
-        fields.minima[j] = Byte(ranges.minimum_high - GetLane(minimum[sub], lane));
+        fields.scales[j] = Byte(GetLane(scales.scale[sub], lane) - ranges.scale_low) ^ ScaleSign();
+        fields.minima[j] = Byte(ranges.minimum_high - GetLane(scales.minimum[sub], lane));
       }
       if (ranges.levels == Levels::kGrid) {
         WriteGrid(fields, levels);
@@ -171,8 +172,8 @@ class Parts {
       }
       memset(bytes, 0, of.block_bytes);
       Layout<true>(bytes, fields).Transfer(format);
-      StoreHalf(bytes + of.check_at[0], GetLane(d[at / block], lane));
-      if (has_m) StoreHalf(bytes + of.check_at[1], GetLane(m[at / block], lane));
+      StoreHalf(bytes + of.check_at[0], GetLane(scales.d[at / block], lane));
+      if (has_m) StoreHalf(bytes + of.check_at[1], GetLane(scales.m[at / block], lane));
     }
   }
 
@@ -182,10 +183,13 @@ class Parts {
   const Ranges ranges;
   const Grid grid;
   Float<W> level[kBlockElementsMax];
-  Float<W> scale[16];  // By sub-block.
-  Float<W> minimum[16];
-  Float<W> d[8];  // By block.
-  Float<W> m[8];
+  struct {
+    Float<W> scale[16];  // By sub-block.
+    Float<W> minimum[16];
+    Float<W> d[8];  // By block.
+    Float<W> m[8];
+  } scales = {};
+  static_assert(sizeof level + sizeof scales == kKeptWords * sizeof(Float<W>));
 
  private:
   static uint8_t Byte(float whole) { return static_cast<uint8_t>(static_cast<int>(whole)); }

@@ -1,8 +1,7 @@
 #include "refine/refine.h"
 
-#include <string.h>
-
 #include <algorithm>
+#include <memory>
 #include <vector>
 
 #include "refine/scaled-gram.h"
@@ -13,8 +12,22 @@ namespace {
 
 constexpr size_t kRun = kBlockElementsMax;
 
-struct alignas(64) Line {
-  uint8_t bytes[64];
+static_assert(kStripRows == kIntegerRows);
+
+constexpr size_t RoundUp(size_t count, size_t step) { return (count + step - 1) / step * step; }
+
+// Memory that is aligned to a cache line. It is not cleared, since it is written before it is read.
+template <typename Element>
+class Buffer {
+ public:
+  explicit Buffer(size_t count) : lines_(new Line[RoundUp(count * sizeof(Element), sizeof(Line)) / sizeof(Line)]) {}
+  Element* At(size_t index) const { return reinterpret_cast<Element*>(lines_.get()) + index; }
+
+ private:
+  struct alignas(64) Line {
+    uint8_t bytes[64];
+  };
+  const std::unique_ptr<Line[]> lines_;
 };
 
 // About how much smaller than its source a least-squares fit comes out.
@@ -36,46 +49,46 @@ int CountPasses(uint32_t format) {
 }
 
 // Refines the columns that have one Gram matrix. Columns count from the start of that span.
+//
+// In the matmul, the Gram matrix's lines are the tokens and the errors are the weights. So rows stay in
+// the lanes, where the descent has them.
 class SpanRefiner {
  public:
   SpanRefiner(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
               Columns span, const uint8_t* gram)
       : kernels_(kernels),
-        forward_(forward),
-        matmuls_(forward.MatmulFor(WeightType::kBF16, Precision::kI8)),
+        matmul_(forward.MatmulFor(WeightType::kF32, Precision::kI8)),
+        strips_(forward.integers->i8.strips),
         given_(given),
         span_(span),
+        runs_(RoundUp(span.size(), kRun) / kRun),
         scaled_(gram, span.size(), given.factors == nullptr ? nullptr : given.factors + span.begin),
-        slopes_(given.rows * kRun),
         square_(kRun * kRefinedStride),
-        packed_(matmuls_.packed_bytes(given.rows, span.size()) / sizeof(Line)) {
-    for (size_t at = 0; at < span.size(); at += kRun) {
-      runs_.push_back({at, std::min(at + kRun, span.size())});
+        lines_(matmul_.panel_tokens * span.size()),
+        packed_(matmul_.packed_bytes(kRun, span.size())),
+        strip_(RoundUp(kRun, matmul_.panel_tokens) * kStripRows),
+        errors_(RoundUp(given.rows, kStripRows) / kStripRows * runs_ * strips_.block_bytes),
+        kept_(runs_ * RoundUp(given.rows, kLanesMax) * kKeptWords) {
+    // Shrinkage is a bias, so it adds up over the layers. This lets the damping pull a run towards
+    // larger weights, which hardly moves the directions that the Gram matrix dominates.
+    for (size_t c = 0; c < span.size() && IsIq2OrIq3(given.format); ++c) {
+      pulls_.push_back(scaled_.damping()[c] * ShrinkageOf(given.format));
     }
   }
 
-  // The passes go back and forth. The slopes from the runs ahead are still those that the last pass
+  // The passes go back and forth. The slopes from the columns ahead are still those that the last pass
   // found, so each pass needs half of the Gram matrix. The first ignores the errors ahead.
   void Refine(const std::function<bool()>& goes_on) {
-    const size_t count = slopes_.size();
-    std::vector<float> errors(count);
-    std::vector<float> from_other_runs(runs_.size() * count);
     for (int pass = 0; pass < CountPasses(given_.format); ++pass) {
       const bool is_forward = pass % 2 == 0;
-      for (const Columns run : runs_) {
+      for (size_t step = 0; step < runs_; ++step) {
         if (!goes_on()) return;
+        const size_t begin = (is_forward ? step : runs_ - 1 - step) * kRun;
+        const Columns run = {begin, std::min(begin + kRun, span_.size())};
         const Columns behind = is_forward ? Columns{0, run.begin} : Columns{run.end, span_.size()};
-        const uint8_t* const lines =
-            LoadLines(run, is_forward ? Columns{0, run.end} : Columns{run.begin, span_.size()});
-        float* const others = &from_other_runs[run.begin * given_.rows];
-        Multiply(lines, run, pass == 0 ? Columns{} : run, slopes_.data());
-        if (pass > 0) forward_.add(others, slopes_.data(), count, slopes_.data());
-        Multiply(lines, run, behind, others);
-        forward_.add(others, slopes_.data(), count, slopes_.data());
-        FindErrors(run, errors.data());
-        Step(run, errors.data(), pass == 0);
+        LoadGram(run, behind);
+        for (size_t row = 0; row < given_.rows; row += kStripRows) Step(pass, run, behind, row);
       }
-      std::reverse(runs_.begin(), runs_.end());
     }
   }
 
@@ -84,104 +97,69 @@ class SpanRefiner {
     const Format& format = kFormats[given_.format];
     return elements / format.block_elements * format.block_bytes;
   }
-  size_t ElementAt(size_t row, Columns run) const {
-    return row * given_.columns + span_.begin + run.begin;
+
+  // The rounded errors of the strip at `row`, from the run at `column` on.
+  uint8_t* ErrorsAt(size_t row, size_t column) const {
+    return errors_.At((row / kStripRows * runs_ + column / kRun) * strips_.block_bytes);
   }
 
-  // Errors and slopes of a run are (rows, kRun).
-  void FindErrors(Columns run, float* errors) const {
-    for (size_t r = 0; r < given_.rows; ++r, errors += kRun) {
-      const size_t at = ElementAt(r, run);
-      // The processor does not foresee the jump to the next row.
-      for (size_t c = 0; c < run.size() && r + 1 < given_.rows; c += sizeof(Line) / sizeof(float)) {
-        __builtin_prefetch(given_.values + at + given_.columns + c);
-      }
-      kernels_.dequantize[given_.format](given_.blocks + BytesOf(at), run.size(), errors);
-      forward_.scale(-1.0f, run.size(), errors);
-      forward_.add(given_.values + at, errors, run.size(), errors);
-    }
-  }
-
-  // visit(first row, rows, where `column` is packed). A panel has its columns in order.
-  template <typename Visit>
-  void ForPanels(size_t column, const Visit& visit) {
-    for (size_t first = 0; first < given_.rows; first += matmuls_.panel_tokens) {
-      const size_t rows = std::min(matmuls_.panel_tokens, given_.rows - first);
-      const size_t offset =
-          matmuls_.packed_bytes(first, span_.size()) + matmuls_.packed_bytes(rows, column);
-      visit(first, rows, reinterpret_cast<uint8_t*>(packed_.data()) + offset);
-    }
-  }
-
-  void Pack(Columns run, const float* errors) {
-    std::vector<const float*> panel(matmuls_.panel_tokens);
-    ForPanels(run.begin, [&](size_t first, size_t rows, uint8_t* into) {
-      for (size_t r = 0; r < rows; ++r) panel[r] = errors + (first + r) * kRun;
-      matmuls_.pack(panel.data(), rows, run.size(), into);
-    });
-  }
-
-  // The packed errors of these columns alone.
-  const uint8_t* SelectPacked(Columns columns) {
-    if (columns.size() == span_.size()) return reinterpret_cast<uint8_t*>(packed_.data());
-    selected_.resize(packed_.size());
-    auto* const into = reinterpret_cast<uint8_t*>(selected_.data());
-    ForPanels(columns.begin, [&](size_t first, size_t rows, const uint8_t* from) {
-      memcpy(into + matmuls_.packed_bytes(first, columns.size()), from,
-             matmuls_.packed_bytes(rows, columns.size()));
-    });
-    return into;
-  }
-
-  // Returns the run's rows of the Gram matrix, and keeps their square. `needed` includes the run.
-  const uint8_t* LoadLines(Columns run, Columns needed) {
-    const size_t width = span_.size();
-    const uint8_t* const lines = scaled_.Lines(kernels_, run, needed);
+  // Fills the run's square, and packs what its lines have in the columns behind.
+  void LoadGram(Columns run, Columns behind) {
     for (size_t c = 0; c < run.size(); ++c) {
-      kernels_.dequantize[kBF16](lines + 2 * (c * width + run.begin), run.size(),
-                                 &square_[c * kRefinedStride]);
+      scaled_.FillLine(kernels_, run.begin + c, run, square_.At(c * kRefinedStride));
     }
-    return lines;
-  }
-
-  // The slopes that the errors of `columns` cause in the run.
-  void Multiply(const uint8_t* lines, Columns run, Columns columns, float* slopes) {
-    if (columns.size() == 0) return std::fill(slopes, slopes + slopes_.size(), 0.0f);
-    matmuls_.multiply(SelectPacked(columns), given_.rows, columns.size(), lines + 2 * columns.begin,
-                      2 * span_.size(), run.size(), slopes, kRun);
-  }
-
-  void Step(Columns run, float* errors, bool is_first_pass) {
-    if (IsIq2OrIq3(given_.format)) OffsetShrinkage(run);
-    kernels_.descend({given_.format, given_.rows, run.size(), square_.data(), slopes_.data(), errors,
-                      given_.blocks + BytesOf(ElementAt(0, run)), BytesOf(given_.columns),
-                      is_first_pass});
-    Pack(run, errors);
-  }
-
-  // Shrinkage is a bias, so it adds up over the layers. This lets the damping pull a run towards
-  // larger weights, which hardly moves the directions that the Gram matrix dominates.
-  void OffsetShrinkage(Columns run) {
-    const float shrinkage = ShrinkageOf(given_.format);
-    const float* const damping = scaled_.damping() + run.begin;
-    for (size_t r = 0; r < given_.rows; ++r) {
-      const float* const values = given_.values + ElementAt(r, run);
-      float* const slopes = &slopes_[r * kRun];
-      for (size_t c = 0; c < kRun; ++c) slopes[c] = slopes[c] + damping[c] * shrinkage * values[c];
+    if (behind.size() == 0) return;
+    std::vector<const float*> panel(matmul_.panel_tokens);
+    for (size_t first = 0; first < run.size(); first += panel.size()) {
+      const size_t count = std::min(panel.size(), run.size() - first);
+      for (size_t c = 0; c < count; ++c) {
+        float* const line = lines_.At(c * behind.size());
+        scaled_.FillLine(kernels_, run.begin + first + c, behind, line);
+        panel[c] = line;
+      }
+      uint8_t* const into = packed_.At(matmul_.packed_bytes(first, behind.size()));
+      matmul_.pack(panel.data(), count, behind.size(), into);
     }
+  }
+
+  void Step(int pass, Columns run, Columns behind, size_t row) {
+    const size_t rows = std::min(kStripRows, given_.rows - row);
+    const size_t element = row * given_.columns + span_.begin + run.begin;
+    float* const strip = strip_.At(0);
+    std::fill_n(strip, RoundUp(run.size(), matmul_.panel_tokens) * kStripRows, 0.0f);
+    strips_.add(packed_.At(0), run.size(), behind.size(), ErrorsAt(row, behind.begin), rows, strip);
+    kernels_.descend({
+        .format = given_.format,
+        .rows = rows,
+        .columns = run.size(),
+        .gram = square_.At(0),
+        .pulls = pulls_.empty() ? nullptr : &pulls_[run.begin],
+        .values = given_.values + element,
+        .value_stride = given_.columns,
+        .blocks = given_.blocks + BytesOf(element),
+        .row_bytes = BytesOf(given_.columns),
+        .strip = strip,
+        .kept = kept_.At((run.begin / kRun * RoundUp(given_.rows, kLanesMax) + row) * kKeptWords),
+        .pass = pass,
+        .is_last_pass = pass + 1 == CountPasses(given_.format),
+    });
+    strips_.round(strip, run.size(), rows, ErrorsAt(row, run.begin));
   }
 
   const Kernels& kernels_;
-  const ForwardKernels& forward_;
-  const MatmulKernel& matmuls_;
+  const MatmulKernel& matmul_;
+  const StripKernel& strips_;
   const RefinedRows& given_;
   const Columns span_;
-  ScaledGram scaled_;
-  std::vector<Columns> runs_;
-  std::vector<float> slopes_;
-  std::vector<float> square_;
-  std::vector<Line> packed_;
-  std::vector<Line> selected_;
+  const size_t runs_;
+  const ScaledGram scaled_;
+  std::vector<float> pulls_;
+  Buffer<float> square_;
+  Buffer<float> lines_;
+  Buffer<uint8_t> packed_;
+  Buffer<float> strip_;
+  Buffer<uint8_t> errors_;  // (strips, runs)
+  Buffer<int32_t> kept_;    // (runs, rows, kKeptWords)
 };
 
 }  // namespace

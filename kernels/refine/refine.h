@@ -1,7 +1,7 @@
 // Refines finished blocks (--refine), so that the outputs of their rows change as little as
 // possible.
 //
-//   row errors e, Gram matrix G ──▶ per 256 columns: g = e G ──▶ descent ──▶ blocks, errors
+//   row errors e, Gram matrix G ──▶ per 256 columns and 128 rows: g = e G ──▶ descent ──▶ blocks, errors
 //
 // docs/internals/refine.md defines every step. Read next: coordinate-descent.cpp, the descent in one run.
 #ifndef QUANTD_REFINE_REFINE_H_

@@ -18,6 +18,19 @@ QUANTD_LANE F Zero() { return F::Set(0.0f); }
 
 QUANTD_LANE F NearestWhole(F value) { return (value + F::Set(12582912.0f)) - F::Set(12582912.0f); }
 
+// As NearestWhole, but for the sign of zero. It is one instruction on most processors.
+QUANTD_LANE F Round(F value) {
+#if QUANTD_WIDTH(QUANTD_ISA) == 16
+  return {_mm512_roundscale_ps(value.v, _MM_FROUND_TO_NEAREST_INT | _MM_FROUND_NO_EXC)};
+#elif QUANTD_WIDTH(QUANTD_ISA) == 8
+  return {_mm256_round_ps(value.v, _MM_FROUND_TO_NEAREST_INT | _MM_FROUND_NO_EXC)};
+#elif QUANTD_WIDTH(QUANTD_ISA) == 4
+  return {vrndnq_f32(value.v)};
+#else
+  return NearestWhole(value);
+#endif
+}
+
 // The nearest of low, low + 1, … high; `low` for NaN.
 QUANTD_LANE F NearestStep(F value, float low, float high) {
   return NearestWhole(Min(Max(value - F::Set(low), Zero()), F::Set(high - low))) + F::Set(low);
@@ -44,11 +57,11 @@ struct LevelRounder {
         high(F::Set(kLevels == Levels::kCurve ? kNonlinear[15] : ranges.level_high)) {}
 
   QUANTD_LANE F Nearest(F value) const {
-    return kLevels == Levels::kCurve ? NearestLevel<kWidth>(Within(value)) : Near(value);
+    return kLevels == Levels::kCurve ? NearestLevel<kWidth>(Within(value)) : NearestWhole(Within(value));
   }
   // This is good enough to compare candidates.
   QUANTD_LANE F Near(F value) const {
-    return kLevels == Levels::kCurve ? NearOnCurve(Within(value)) : NearestWhole(Within(value));
+    return kLevels == Levels::kCurve ? NearOnCurve(Within(value)) : Round(Within(value));
   }
   // NaN becomes the lowest level.
   QUANTD_LANE F Within(F value) const { return Min(Max(value, low), high); }
@@ -154,9 +167,14 @@ class Refit {
     }
     const F cost = ((sums[0] + sums[1]) + (sums[2] + sums[3])) * (fit.Factor() * fit.Factor());
     const Mask<kWidth> is_better = cost < least_;
-    least_ = Select(is_better, cost, least_);
-    best_ = {Select(is_better, fit.d, best_.d), Select(is_better, fit.scale, best_.scale),
-             Select(is_better, fit.m, best_.m), Select(is_better, fit.minimum, best_.minimum)};
+    least_ = Min(cost, least_);
+    if (is_whole_block_) {
+      best_.d = Select(is_better, fit.d, best_.d);
+      best_.m = Select(is_better, fit.m, best_.m);
+    } else {
+      best_.scale = Select(is_better, fit.scale, best_.scale);
+      best_.minimum = Select(is_better, fit.minimum, best_.minimum);
+    }
   }
 
   const Ranges ranges_;

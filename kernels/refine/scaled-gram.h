@@ -53,16 +53,11 @@ class ScaledGram {
   // What was added to each entry of the diagonal.
   const float* damping() const { return damping_.data(); }
 
-  // These rows in bfloat16, of which only `columns` are filled in; valid until the next call.
-  const uint8_t* Lines(const Kernels& kernels, Columns rows, Columns columns) {
-    lines_.resize(rows.size() * width_);
-    for (size_t row = rows.begin; row < rows.end; ++row) {
-      uint16_t* const line = &lines_[(row - rows.begin) * width_];
-      kernels.scale_gram_row(square_ + 2 * (row * width_ + columns.begin), inverses_[row],
-                             &inverses_[columns.begin], columns.size(), line + columns.begin);
-      line[row] = Bfloat16FromFloat(diagonal_[row]);
-    }
-    return reinterpret_cast<const uint8_t*>(lines_.data());
+  // Writes these columns of one line.
+  void FillLine(const Kernels& kernels, size_t line, Columns columns, float* into) const {
+    kernels.scale_gram_row(square_ + 2 * (line * width_ + columns.begin), inverses_[line],
+                           &inverses_[columns.begin], columns.size(), into);
+    if (line >= columns.begin && line < columns.end) into[line - columns.begin] = diagonal_[line];
   }
 
  private:
@@ -75,7 +70,6 @@ class ScaledGram {
   std::vector<float> inverses_;
   std::vector<float> diagonal_;
   std::vector<float> damping_;
-  std::vector<uint16_t> lines_;
 };
 
 }  // namespace

@@ -49,7 +49,7 @@ const TYPE_WORK: Partial<Record<BlockTypeName, readonly [number, number]>> = {
 };
 const OTHER_WORK = 0.4;
 // Refining adds this much, and more for each Gram matrix entry of a column.
-const REFINING_WORK = 9;
+const REFINING_WORK = 8;
 const GRAM_ENTRY_WORK = 0.004;
 // Reading a source byte, and writing and verifying its blocks; and the bookkeeping of a task.
 const FILE_WORK = 0.4;

@@ -209,20 +209,23 @@ struct Matmul {
     }
   }
 
+  // Rounds one block of `rows` rows, which lie side by side.
+  static void RoundColumns(const float* weights, size_t stride, size_t columns, size_t rows,
+                           RowBlock& into) {
+    Floats blocks[kTileVectors][kBlockColumns];
+    for (size_t panel = 0; panel < rows; panel += kPanelRows) {
+      LoadColumns(weights + panel, stride, columns, rows - panel, blocks, [](size_t) { return 1.0f; });
+      for (size_t v = 0; v < kTileVectors; ++v) StoreRows(Rounded(blocks[v], columns), panel + v * W, into);
+    }
+  }
+
   static void AddTransposed(const uint8_t* packed, size_t count, size_t depth, const float* weights,
                             size_t weight_stride, size_t columns, float* into, size_t stride) {
     const Tokens<const TokenBlock> tokens = {reinterpret_cast<const TokenBlock*>(packed), count, depth};
     RowBlock rounded[kTransposedDepthMax / kBlockColumns];
-    Floats blocks[kTileVectors][kBlockColumns];
     for (size_t row = 0; row < depth; row += kBlockColumns) {
-      const size_t some = Least(kBlockColumns, depth - row);
-      for (size_t panel = 0; panel < columns; panel += kPanelRows) {
-        LoadColumns(weights + row * weight_stride + panel, weight_stride, some, columns - panel, blocks,
-                    [](size_t) { return 1.0f; });
-        for (size_t v = 0; v < kTileVectors; ++v) {
-          StoreRows(Rounded(blocks[v], some), panel + v * W, rounded[row / kBlockColumns]);
-        }
-      }
+      RoundColumns(weights + row * weight_stride, weight_stride, Least(kBlockColumns, depth - row),
+                   columns, rounded[row / kBlockColumns]);
     }
     [[maybe_unused]] const typename Step::Registers registers;
     alignas(64) Sums sums = {};
@@ -234,6 +237,26 @@ struct Matmul {
       for (size_t t = 0; t < some; ++t) Copy(into + (first + t) * stride, columns, sums[t]);
       MultiplyPanel(tokens, first, rounded, columns, 0, CeilDivide(depth, kBlockColumns), sums, next_target);
       for (size_t t = 0; t < some; ++t) Copy(sums[t], columns, into + (first + t) * stride);
+    }
+  }
+
+  static void RoundStrip(const float* weights, size_t columns, size_t rows, uint8_t* block) {
+    RoundColumns(weights, kIntegerRows, columns, rows, *reinterpret_cast<RowBlock*>(block));
+  }
+
+  static void AddStripProduct(const uint8_t* packed, size_t count, size_t columns,
+                              const uint8_t* rounded, size_t rows, float* into) {
+    const Tokens<const TokenBlock> tokens = {reinterpret_cast<const TokenBlock*>(packed), count,
+                                             columns};
+    const auto* const weights = reinterpret_cast<const RowBlock*>(rounded);
+    const auto target = [&](size_t token) { return into + token * kIntegerRows; };
+    const size_t blocks = CeilDivide(columns, kBlockColumns);
+    [[maybe_unused]] const typename Step::Registers registers;
+    for (size_t begin = 0; begin < blocks; begin += kSliceBlocks) {
+      for (size_t first = 0; first < count; first += kPanelTokens) {
+        MultiplyPanel(tokens, first, weights + begin, rows, begin, Least(begin + kSliceBlocks, blocks),
+                      *reinterpret_cast<Sums*>(target(first)), target);
+      }
     }
   }
 
@@ -299,6 +322,7 @@ struct Matmul {
   static constexpr IntegerMatmuls kKernels = {
       {kKernel<F32Rows>, kKernel<F16Rows>, kKernel<Bf16Rows>},
       {GramBytes, PackStrip, AddStrip},
+      {sizeof(RowBlock), RoundStrip, AddStripProduct},
       AddTransposed};
 };
 
