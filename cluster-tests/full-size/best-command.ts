@@ -19,7 +19,10 @@ export const OPTIONS: readonly string[] = [
 ];
 
 /** Records the digest of a part's file. @returns the digest that the other part got at this commit, if it has run */
-export function exchangeDigest(part: 'one-pc' | 'three-machines', sha256: string): string | undefined {
+export function exchangeDigest(
+  part: 'one-pc' | 'three-machines',
+  sha256: string,
+): string | undefined {
   const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' });
   const key = hash('sha256', [commit, SIZE, ...OPTIONS].join(' '));
   const folder = join(root, 'build', 'full-size-digests', key);

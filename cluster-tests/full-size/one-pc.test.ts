@@ -24,8 +24,8 @@ import { isLeftToSoak } from '../support/soak.ts';
 import {
   argsFor,
   DEFAULTS,
-  isHalfCalibrated,
   exchangeDigest,
+  isHalfCalibrated,
   NAME,
   OPTIONS,
   SIZE,

@@ -22,7 +22,7 @@ import { virtualRepository } from '../support/hub/virtual-repository.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { createImage, withUncachedImage } from '../support/small-disk.ts';
 import { isLeftToSoak } from '../support/soak.ts';
-import { argsFor, isHalfCalibrated, exchangeDigest, NAME, OPTIONS, SIZE } from './best-command.ts';
+import { argsFor, exchangeDigest, isHalfCalibrated, NAME, OPTIONS, SIZE } from './best-command.ts';
 import { generateModel } from './models.ts';
 import { formatGiB, RunRecord, type WatchedMachine } from './run-record.ts';
 

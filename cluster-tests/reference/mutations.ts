@@ -71,9 +71,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     mapLayers(model, (layer) => ({
       ...layer,
       weights: layer.weights.map((weight) =>
-        weight.tensor.endsWith('.ffn_gate_inp.weight')
-          ? { ...weight, inputBlock: 32 }
-          : weight,
+        weight.tensor.endsWith('.ffn_gate_inp.weight') ? { ...weight, inputBlock: 32 } : weight,
       ),
     })),
   'no scales of the experts': (model) =>

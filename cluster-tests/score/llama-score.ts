@@ -87,7 +87,13 @@ export async function besideLlama(
       const own = tokens[index]?.filter(({ kind }) => [kind, 'all'].includes(figures.kind)) ?? [];
       return Object.entries(valuesOf(own)).map(([name, theirs]) => {
         const { value: ours, error } = figures[name as keyof Values];
-        return { what: `${basename(file)} ${figures.kind} ${name}`, ours, theirs, error, hasExperts };
+        return {
+          what: `${basename(file)} ${figures.kind} ${name}`,
+          ours,
+          theirs,
+          error,
+          hasExperts,
+        };
       });
     }),
   );
