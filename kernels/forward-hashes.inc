@@ -45,7 +45,7 @@
     {"summaries",
      "240a26b3b2c2a81e98623f1d426aa7a86998fff7948e6fa89da0994196b516f9"},
     {"decode",
-     "f6fcb44187ce355632b9f1bf78e6e0d5f0856ee08ead84befab9d62f031b7225"},
+     "37cd473aa09724532322119bdfb6cbc3cdfcccc740de762849cc7bdb6f252065"},
     {"identity",
      "1b637df64f15f070c04518d9492406e7793e4859bec39c4f15b837db3fb027ff"},
     {"tanh",

@@ -313,7 +313,9 @@ const hashDecode: Operation = (samples, hash) => {
       hash(widened(512, (i) => multiply(level(i), scales[i >> 5] ?? 0)));
     }
     const values = samples.numbers(141, spread);
-    hash(Uint16Array.from(values, (x) => toBits(det1.toBfloat16(x)) >>> 16));
+    const halves = Uint16Array.from(values, (x) => toBits(det1.toBfloat16(x)) >>> 16);
+    hash(halves);
+    hash(Uint16Array.of(Math.max(...halves.map((bits) => bits & 0x7fff))));
   }
 };
 

@@ -219,6 +219,16 @@ class WeightLoader {
   }
 
  private:
+  // Finds the first bfloat16 that is 2^96 or more, or not finite; `count` when there is none. A flipped
+  // bit of an exponent gives such a weight, which would spoil every chunk without telling where.
+  size_t FindTooLarge(const uint8_t* bytes, size_t count) const {
+    constexpr uint16_t kExponent = (127 + 96) << 7;
+    if (forward_.largest_half(bytes, count) < kExponent) return count;
+    size_t at = 0;
+    while (at < count && (LoadU16(bytes + 2 * at) & 0x7FFF) < kExponent) ++at;
+    return at;
+  }
+
   void PlanWeight(size_t index) {
     const WeightSpec& spec = layer_.weights[index];
     LoadedWeight& loaded = into_.weights[index];
@@ -314,7 +324,9 @@ class WeightLoader {
     const LoadedWeight& loaded = into_.weights[work_item.weight];
     const size_t count = work_item.rows * loaded.columns;
     const uint8_t* const bytes = ReadWorkItem(work_item);
-    const size_t bad = kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
+    const size_t bad = loaded.type == WeightType::kBF16
+                           ? FindTooLarge(bytes, count)
+                           : kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
     if (bad < count) ReportBad(work_item.weight, work_item.first * loaded.columns + bad);
   }
 

@@ -34,6 +34,17 @@ void WidenBlocks(const uint8_t* __restrict codes, const float* __restrict scales
 
 }  // namespace
 
+uint16_t LargestHalf(const uint8_t* weights, size_t count) {
+  uint16_t largest = 0;
+  for (size_t i = 0; i < count; ++i) {
+    uint16_t bits;
+    __builtin_memcpy(&bits, weights + 2 * i, sizeof bits);
+    const uint16_t magnitude = bits & 0x7FFF;
+    largest = magnitude > largest ? magnitude : largest;
+  }
+  return largest;
+}
+
 void WidenEightBits(const uint8_t* __restrict codes, size_t count, float factor,
                     float* __restrict into) {
   for (size_t i = 0; i < count; ++i) {

@@ -352,6 +352,9 @@ void HashDecode(const ForwardKernels& kernels, ForwardSamples& samples, Digest& 
     std::vector<uint16_t> halves(values.size());
     kernels.narrow(values.data(), values.size(), halves.data());
     digest.Add(halves);
+    const uint16_t largest =
+        kernels.largest_half(reinterpret_cast<const uint8_t*>(halves.data()), halves.size());
+    digest.Add(&largest, 1);
   }
 }
 

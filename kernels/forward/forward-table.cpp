@@ -12,6 +12,7 @@ constinit const ForwardKernels kForward = {
     .isa = QUANTD_TEXT(QUANTD_ISA),
     .float_matmul = &kFloatMatmul,
     .integers = &kIntegers,
+    .largest_half = LargestHalf,
     .widen_eight_bits = WidenEightBits,
     .widen_four_bits = WidenFourBits,
     .narrow = Narrow,

@@ -219,6 +219,9 @@ struct ForwardKernels {
     return integers->In(precision).matmuls[static_cast<uint32_t>(type)];
   }
 
+  // The largest magnitude of some bfloat16 weights, as its bits.
+  uint16_t (*largest_half)(const uint8_t* weights, size_t count);
+
   // An expert's weights are decoded for every hundred or so tokens, which would take longer than
   // its matmuls in plain code. These give what ReadRows of stored-rows.h gives, §6.
   void (*widen_eight_bits)(const uint8_t* codes, size_t count, float factor, float* into);

@@ -40,6 +40,7 @@ void Delta(const DeltaHead& head);
 void Scan(const ScanHead& head);
 
 // decode.cpp
+uint16_t LargestHalf(const uint8_t* weights, size_t count);
 void WidenEightBits(const uint8_t* codes, size_t count, float factor, float* into);
 void WidenFourBits(Nibbles nibbles, const uint8_t* codes, const float* scales, size_t blocks,
                    float* into);

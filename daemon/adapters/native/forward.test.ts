@@ -361,7 +361,8 @@ const faultOf = async (made: Promise<unknown>): Promise<unknown> => {
 
 test('non-finite, missing or truncated weights are reported with their location', async () => {
   const spoiled = mkdtempSync(join(directory, 'spoiled-'));
-  const copy = writeSmallLayer(spoiled);
+  const written = writeSmallLayer(spoiled);
+  const copy = { ...written, layer: { ...written.layer, precision: 'I8' } } as const;
   const at = copy.placed.findIndex(({ weight }) => weight.tensor === 'down_exps');
   const piece = copy.placed[at]?.pieces.filter((each) => 'path' in each)[1];
   const bytes = Buffer.alloc(1 << 20);
