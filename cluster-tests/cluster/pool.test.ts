@@ -181,7 +181,10 @@ test.each(sampleCases(pools, pools.slice(0, 1)))(
     // The tensor without a source is the only one that was made here.
     expect(done.peers.filter(({ name }) => name === 'local')).toMatchObject([{ tasks: 1 }]);
     for (const { leases, tasks } of done.peers) expect(leases).toBe(tasks);
-    expect(workers.map(storeBytes)).toEqual(names.map(() => 0));
+    // The run does not wait for the workers to delete its pieces.
+    await expect
+      .poll(() => workers.map(storeBytes), { timeout: 10_000 })
+      .toEqual(names.map(() => 0));
   },
 );
 

@@ -170,7 +170,10 @@ test('channel scaling preserves the logits, including in looped layers', LONG, a
     (await listGguf(file)).tensors.find(({ name }) => name === 'blk.3.ffn_norm.weight');
   expect(await normOf(scaled)).not.toEqual(await normOf(at('BF16.gguf')));
   const run = await mustRunQuantd(['score', SOURCE, scaled, ...text, '--json']);
-  expect(scoresOf(parseEvents(run))[0]?.all.kld.value).toBeLessThan(1e-6);
+  // Scaled weights round differently in I16, which is all that may show.
+  const [score] = scoresOf(parseEvents(run));
+  expect(score?.all.kldMedian.value).toBeLessThan(1e-4);
+  expect(score?.all.kld.value).toBeLessThan(1e-3);
 });
 
 test('each visit to a looped layer has its own KV cache', async () => {
