@@ -135,8 +135,8 @@ test.skipIf(requireOrSkip('a nearly full disk', whyNoRoot()))(
         const fits = dryRun.events.find((event) => event.type === 'estimate')?.faults.length === 0;
         [refused, accepted] = fits ? [refused, bytes] : [bytes, accepted];
       }
-      // A run writes its record before it checks the disk.
-      leaveFree(accepted + 2 ** 16);
+      // A run writes its record, and reserves 128 KiB for more, before it checks the disk.
+      leaveFree(accepted + 2 ** 18);
       const usedBefore = allocatedBytes(path);
       const { done, events } = startRun(args, data);
       const peakBytes = await watchDisk([path], done, 20);
