@@ -112,16 +112,16 @@ describe('a mix that loses to its plain type', { tags: 'long' }, () => {
   async function quantizeBadly(out: string): Promise<RunEvent[]> {
     writeFileSync(at('word.txt'), 'aaaa aaaa aaaa\n'.repeat(400));
     const calibration = ['--calibration', at('word.txt'), '--chunks=2', '--ctx=64'];
-    const best = ['--best', '--type=Q5_K_M', '--score-chunks=4', '--out', at(out), '--name=m'];
+    const best = ['--best', '--type=Q5_K_S', '--score-chunks=4', '--out', at(out), '--name=m'];
     return await runJson('quantize', join(published, 'qwen3'), ...best, ...calibration);
   }
 
   test('is joined by the plain file, which is recommended', async () => {
     const events = await quantizeBadly('lost');
-    const plain = at('lost', 'm-Q5_K_M.gguf');
+    const plain = at('lost', 'm-Q5_K_S.gguf');
     expect(events.find(({ type }) => type === 'recommendation')).toMatchObject({
       path: plain,
-      beaten: [at('lost', 'm-Q5_K_M_MIXR.gguf')],
+      beaten: [at('lost', 'm-Q5_K_S_MIXR.gguf')],
     });
     const imatrix = [
       '--imatrix',
@@ -130,18 +130,18 @@ describe('a mix that loses to its plain type', { tags: 'long' }, () => {
       '--out',
       at('own.gguf'),
     ];
-    await runJson('quantize', join(published, 'qwen3'), '--type=Q5_K_M', ...imatrix);
+    await runJson('quantize', join(published, 'qwen3'), '--type=Q5_K_S', ...imatrix);
     expect(readFileSync(plain).equals(readFileSync(at('own.gguf')))).toBe(true);
   });
 
   test("leaves another file of the plain type's name alone, and gives the command instead", async () => {
     mkdirSync(at('taken'));
-    writeFileSync(at('taken', 'm-Q5_K_M.gguf'), 'mine');
+    writeFileSync(at('taken', 'm-Q5_K_S.gguf'), 'mine');
     const events = await quantizeBadly('taken');
     expect(events.find(({ type }) => type === 'recommendation')).toMatchObject({
-      plainArgs: expect.arrayContaining(['--type', 'Q5_K_M']),
+      plainArgs: expect.arrayContaining(['--type', 'Q5_K_S']),
     });
-    expect(readFileSync(at('taken', 'm-Q5_K_M.gguf'), 'utf8')).toBe('mine');
+    expect(readFileSync(at('taken', 'm-Q5_K_S.gguf'), 'utf8')).toBe('mine');
   });
 });
 

@@ -3,7 +3,7 @@
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LOCK_FILE, type LockFile } from '../../../proto/formats/lockfile.ts';
+import { LOCK_FILE, LOCK_SCHEMA, type LockFile } from '../../../proto/formats/lockfile.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import { isUsersText, namedTexts } from '../../core/importance/text-names.ts';
 import { machineLabel } from '../../core/release/lock.ts';
@@ -27,11 +27,17 @@ export async function checkTexts(
   if (file === undefined) return;
   const at = (name: string): string => `${folder}/${name}`;
   const out = folder.replace(/\/[^/]+$/, '');
-  const again = lock && releaseCommand(lock, { at, out, isNamed: false });
+  const again =
+    lock && `${releaseCommand(lock, { at, out, isNamed: false })}${overwriteOption(lock)}`;
   const where = again?.includes('$SOURCE') ? ' (SOURCE is the checkpoint)' : '';
   const hint = `to remove it and its name${where}: ${again ?? hidingCommand(at(file))}; or add --share-calibration to upload it`;
   if (!dryRun) throw new FaultError(publishFaults.privateText, { file, hint });
   report({ type: 'notice', text: `${file}: ${publishFaults.privateText.what}; ${hint}` });
+}
+
+/** Earlier versions calibrated in another way, so repeating their release makes its files again. */
+function overwriteOption({ schema, calibration }: LockFile['lock']): string {
+  return schema !== LOCK_SCHEMA && calibration !== undefined ? ' --overwrite' : '';
 }
 
 /** The first GGUF here that names a text; those on other machines name the same as the matrix. */
@@ -56,7 +62,8 @@ export function reportHostNames(release: LockFile | undefined, report: Report): 
   const names = (release?.run.peers ?? [])
     .map(({ name }) => name)
     .filter((name, index) => ![machineLabel(index), LOCAL_PEER, 'a guest'].includes(name));
-  if (names.length === 0) return;
-  const text = `${LOCK_FILE} and REPRODUCE.md name the machines ${names.join(', ')}; to number them instead, repeat the quantd release command`;
+  if (release === undefined || names.length === 0) return;
+  const option = overwriteOption(release.lock);
+  const text = `${LOCK_FILE} and REPRODUCE.md name the machines ${names.join(', ')}; to number them instead, repeat the quantd release command${option && ` with${option}`}`;
   report({ type: 'notice', text });
 }
