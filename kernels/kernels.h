@@ -35,7 +35,7 @@ inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
 
 // The most rows that descend together. The integer matmul takes as many at a time.
 inline constexpr size_t kStripRows = 128;
-// What a row keeps from one pass to the next: a word for each column of a run, and its scales.
+// Between passes, a row keeps a word for each column of a run, and its scales.
 inline constexpr size_t kKeptWords = kBlockElementsMax + 48;
 // The most lanes of any instruction set.
 inline constexpr size_t kLanesMax = 16;

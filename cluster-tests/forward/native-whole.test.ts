@@ -38,7 +38,7 @@ function tokensOf(name: string): number {
 /** Where there are experts, enough in I16 that a token with others is one of many. */
 const CHUNKS = { F32: { dense: 1, experts: 1 }, I16: { dense: 4, experts: 16 } } as const;
 
-/** Of the whole matrix in I16, with the tokens that got other experts. */
+/** These limit the whole matrix in I16, with the tokens that got other experts. */
 const withFlips: MatrixLimits = { experts: 5e-2, others: 1.5e-2, counts: 1e-2 };
 
 describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp', () => {

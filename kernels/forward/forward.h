@@ -63,7 +63,7 @@ struct GramKernel {
 
 // A matmul whose weights are rounded once and kept, and whose rows lie side by side.
 struct StripKernel {
-  // Of one rounded block, which has up to 256 columns of up to kIntegerRows rows.
+  // The size of a rounded block, which has up to 256 columns of up to kIntegerRows rows.
   size_t block_bytes;
   // `weights` is (columns, kIntegerRows), and `block` is aligned to 64.
   void (*round)(const float* weights, size_t columns, size_t rows, uint8_t* block);

@@ -39,7 +39,7 @@ void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) 
 struct Stretch {
   int count;
   const float* gram;  // Of its first column with itself.
-  const float* inverses;  // Of the diagonal.
+  const float* inverses;  // The reciprocals of the Gram matrix's diagonal.
   F* slopes;
   F* errors;
 
@@ -131,7 +131,7 @@ class RunDescent {
     const Fit fit = FitAt(at);
     for (int j = at; j < at + count; ++j) {
       errors_[j] = values_[j] - Fma(fit.Factor(), p_.level[j], fit.Offset());
-      // What is behind now will be ahead in the next pass.
+      // The columns that are behind now will be ahead in the next pass.
       const F from_ahead = ahead_[j];
       ahead_[j] = slopes_[j];
       slopes_[j] = slopes_[j] + from_ahead;
@@ -369,7 +369,7 @@ class RunDescent {
   F values_[kRun];
   F errors_[kRun];
   F ahead_[kRun];  // The slopes from the columns ahead.
-  float inverses_[kRun];  // Of the diagonal.
+  float inverses_[kRun];  // The reciprocals of the Gram matrix's diagonal.
   F u_[kRun];
   F y_[kRun];
 };

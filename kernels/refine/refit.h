@@ -18,7 +18,7 @@ QUANTD_LANE F Zero() { return F::Set(0.0f); }
 
 QUANTD_LANE F NearestWhole(F value) { return (value + F::Set(12582912.0f)) - F::Set(12582912.0f); }
 
-// As NearestWhole, but for the sign of zero. It is one instruction on most processors.
+// This equals NearestWhole, but for the sign of zero. It is one instruction on most processors.
 QUANTD_LANE F Round(F value) {
 #if QUANTD_WIDTH(QUANTD_ISA) == 16
   return {_mm512_roundscale_ps(value.v, _MM_FROUND_TO_NEAREST_INT | _MM_FROUND_NO_EXC)};

@@ -46,7 +46,7 @@ export interface Speeds {
   readonly diskSeconds: Recall;
 }
 
-/** As `cpuSeconds`, for a benchmark whose result is work per second. */
+/** Calls `cpuSeconds` for a benchmark whose result is work per second. */
 export async function recallSpeed(
   speeds: Speeds,
   key: string,
