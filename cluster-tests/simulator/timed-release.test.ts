@@ -82,7 +82,7 @@ beforeAll(async () => {
     gramBytes: gramBytes(statistics),
     seconds: {
       measure: seconds(72),
-      search: seconds(42),
+      search: seconds(56),
       quantize: seconds(240),
       score: seconds(286),
       hash: 120,
@@ -91,11 +91,11 @@ beforeAll(async () => {
 }, 120_000);
 
 test.each([
-  ['one machine', [1], LAN_BYTES_PER_SECOND, 82.5],
-  ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 36],
+  ['one machine', [1], LAN_BYTES_PER_SECOND, 84],
+  ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 36.5],
   ['eight machines', [1, 1, 1, 1, 1, 1, 1, 1], LAN_BYTES_PER_SECOND, 31.5],
-  ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 38.5],
-  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 68],
+  ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 39],
+  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 69],
 ])(
   '%s: %j at %d bytes a second take at most %d minutes',
   async (_, speeds, bytesPerSecond, most) => {

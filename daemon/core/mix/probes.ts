@@ -18,10 +18,10 @@ export interface Probe {
 }
 
 /** Tokens of each of the 16 chunks on which a probe is compared with the source. */
-export const PROBE_TOKENS = 24;
+export const PROBE_TOKENS = 32;
 /** And of those from which a search estimates the importance. */
 export const SHORT_PASS_TOKENS: number = 4 * PROBE_TOKENS;
-export const PROBE_POSITIONS: CountedPositions = { firstScored: 6 };
+export const PROBE_POSITIONS: CountedPositions = { firstScored: 8 };
 /** A few tokens would decide so short a probe, so it ignores this share of them, the most divergent. */
 export const TRIMMED_SHARE = 0.2;
 // In the layers. With more, the search would take longer than computing the imatrix on the default text.
