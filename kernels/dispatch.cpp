@@ -22,7 +22,7 @@ struct Features {
   bool avx512;  // The x86-64-v4 level: F, BW, CD, DQ, VL.
   bool avxvnni;
   bool avx512vnni;
-  bool amxint8;  // With a process that may use the tiles.
+  bool amxint8;  // The CPU has the tiles, and this process may use them.
   bool sha;
   bool crc;
 };

@@ -97,7 +97,7 @@ function roundedRow(row: Float32Array, precision: IntegerPrecision): Block[] {
   return blocks;
 }
 
-/** What a row of weights makes of the input. */
+/** Returns a function that multiplies the input by a row of weights. */
 export function dotWith(
   x: Float32Array,
   precision: IntegerPrecision | undefined,

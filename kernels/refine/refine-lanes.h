@@ -184,9 +184,9 @@ class Parts {
   const Grid grid;
   Float<W> level[kBlockElementsMax];
   struct {
-    Float<W> scale[16];  // By sub-block.
+    Float<W> scale[16];  // Each sub-block has a scale and a minimum.
     Float<W> minimum[16];
-    Float<W> d[8];  // By block.
+    Float<W> d[8];  // Each block has a d and an m.
     Float<W> m[8];
   } scales = {};
   static_assert(sizeof level + sizeof scales == kKeptWords * sizeof(Float<W>));

@@ -27,7 +27,7 @@ import { downloadModel, SMOL } from './bench-source.mjs';
 
 const TYPE = { name: 'Q3_K_M', ftype: 12 };
 const CHUNK_TOKENS = 512;
-// Of `--best` and `score` by default.
+// These are the defaults of `--best` and `score`.
 const CHUNKS = { calibration: 24, score: 16 };
 // These tokens map the weights into memory, and reach nearly all experts.
 const WARM_UP_TOKENS = 32;

@@ -39,7 +39,7 @@ export interface MeasuredModel {
   readonly loss?: { readonly layer: number; readonly register: Register };
   /** Set in a pass of a score: no sums are kept, and the head lists this register for each token that counts. */
   readonly listed?: ActivationRegister;
-  /** As in CountedPositions. */
+  /** The first position of a chunk that a score counts. */
   readonly firstScored?: number | undefined;
   /** Set if the other layers of such a pass list the peaks of their activations (core/score/peaks.ts). */
   readonly listsPeaks?: true;
