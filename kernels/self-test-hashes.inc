@@ -87,6 +87,6 @@
     {"far values", true,
      "3776df6b97445892b20eecf5d2a418b470819a02ebe31b10637c97e766cc840c"},
     {"refined", true,
-     "e68b20eb1b1ebc2637869d351f9f9efab834fac7b96ce49010c9e69fd6c7f901"},
+     "cc945524c67d4e5cab9c36351c648c68e30d26770760c78f0c57a1ae4c79ebd2"},
     {"scaled", true,
      "632ef6ce0e40a34db0624f148532c5320c6fb52ee4885a60d83b5518f28f7fe8"},

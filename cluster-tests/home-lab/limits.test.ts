@@ -66,10 +66,10 @@ test('a machine without a cluster waits for its hours, also while its daemon res
   const run = startRun(quantize('later'), machine.data);
   await run.until(({ type }) => type === 'waits');
   await typeOn(machine, 'limits', '--ram', '100MiB');
-  expect(await statusOf(machine)).toMatchObject({
-    ramBytes: 100 * 2 ** 20,
-    runs: [{ stage: 'waits' }],
-  });
+  // The new daemon resumes the run, which then finds that it must wait.
+  await expect
+    .poll(() => statusOf(machine), WAIT)
+    .toMatchObject({ ramBytes: 100 * 2 ** 20, runs: [{ stage: 'waits' }] });
   await typeOn(machine, 'limits', '--hours', 'default');
   await run.done;
   const found = await findDaemon(machine.data);

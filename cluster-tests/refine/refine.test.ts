@@ -64,7 +64,7 @@ async function changedIn(out: string, type = 'Q3_K_M'): Promise<string[]> {
   );
   expect(others.map(({ key, value }) => `${key} ${value}`)).toEqual([
     'quantd.refine.method descent',
-    'quantd.refine.version 1',
+    'quantd.refine.version 2',
   ]);
   return plain.tensors.flatMap(({ name, bytes }, index) =>
     refined.tensors[index]?.bytes.equals(bytes) ? [] : name,

@@ -154,11 +154,12 @@ class RunDescent {
     const float* const gram = request_.gram + at * kRefinedStride + at;
     const Stretch stretch = {count, gram, inverses_ + at, slopes_ + at, errors_ + at};
     F& scale = p_.scales.scale[at / count];
-    const bool refits = r.levels != Levels::kGrid;
-    if (refits) RefitSubBlock(stretch, at);
+    const bool is_grid = r.levels == Levels::kGrid;
+    // A refit in the passes between these would gain little.
+    if (!is_grid && (request_.pass == 0 || request_.is_last_pass)) RefitSubBlock(stretch, at);
     if (p_.block == count) {
       StepBlock(stretch, at);
-    } else if (!refits) {
+    } else if (is_grid) {
       for (int j = 0; j < count; ++j) u_[j] = p_.scales.d[0] * p_.level[at + j];
       Step(stretch, scale, [&](F to) { return NearestStep(to, r.scale_low, r.scale_high); });
     }
@@ -191,10 +192,11 @@ class RunDescent {
       wanted[j] = current[j] + wanted[j];
       importance[j] = s.Gram(j, j);
     }
+    const Reach reach = request_.pass == 0 ? kFirstReach : kLastReach;
     F found[kSubBlockMax];
     const Fit to = p_.ranges.levels == Levels::kCurve
-                       ? Refit<Levels::kCurve>(p_, wanted, importance).Search(from, found)
-                       : Refit<Levels::kEven>(p_, wanted, importance).Search(from, found);
+                       ? Refit<Levels::kCurve>(p_, wanted, importance).Search(from, reach, found)
+                       : Refit<Levels::kEven>(p_, wanted, importance).Search(from, reach, found);
     for (int j = 0; j < s.count; ++j) {
       u_[j] = Fma(to.Factor(), found[j], to.Offset()) - current[j];
       y_[j] = Zero();

@@ -49,6 +49,16 @@ struct Fit {
   F Offset() const { return m * minimum; }
 };
 
+// The number of candidates on either side of the current scale, by the kind of levels.
+struct Reach {
+  int even;
+  int curve;
+  int affine;
+};
+constexpr Reach kFirstReach = {6, 5, 4};
+// A second search starts closer to its result.
+constexpr Reach kLastReach = {6, 2, 2};
+
 // Rounds to the levels of a format that has no grid.
 template <Levels kLevels>
 struct LevelRounder {
@@ -83,7 +93,7 @@ class Refit {
         importance_(importance) {}
 
   // Returns the first of the best fits near `from`, and stores its levels.
-  Fit Search(const Fit& from, F* levels) {
+  Fit Search(const Fit& from, Reach reach, F* levels) {
     best_ = from;
     least_ = F::Set(__builtin_inff());
     const int count = kLevels == Levels::kCurve ? 16 : ranges_.level_high - ranges_.level_low + 1;
@@ -91,14 +101,14 @@ class Refit {
     const F spacing = is_whole_block_ ? step : Max(step, Magnitude(from.d));
     const auto move = [&](F factor, int i) { return factor + spacing * F::Set(static_cast<float>(i)); };
     if (has_m_) {
-      for (int i = -kAffineReach; i <= kAffineReach; ++i) {
-        // Neither the lowest nor the highest level moves by more than kAffineReach candidates.
-        const int reach = Clamp(kAffineReach - (i < 0 ? -i : i), 0, kMinimumReach);
-        TryMinima(from, WithFactor(from, move(from.Factor(), i)), reach);
+      for (int i = -reach.affine; i <= reach.affine; ++i) {
+        // Neither the lowest nor the highest level moves by more than reach.affine candidates.
+        const int minima = Clamp(reach.affine - (i < 0 ? -i : i), 0, kMinimumReach);
+        TryMinima(from, WithFactor(from, move(from.Factor(), i)), minima);
       }
     } else if (kLevels == Levels::kCurve) {
       // The curve is not symmetric, so each sign rounds differently.
-      for (int i = -kCurveReach; i <= kCurveReach; ++i) {
+      for (int i = -reach.curve; i <= reach.curve; ++i) {
         Try(WithFactor(from, move(from.Factor(), i)));
         Try(WithFactor(from, Zero() - move(from.Factor(), i)));
       }
@@ -107,7 +117,7 @@ class Refit {
       Try(from);
       Try(WithFactor(from, Zero() - from.Factor()));
       const F factor = best_.Factor();
-      for (int i = -kEvenReach; i <= kEvenReach; ++i) {
+      for (int i = -reach.even; i <= reach.even; ++i) {
         if (i != 0) Try(WithFactor(from, move(factor, i)));
       }
     }
@@ -119,10 +129,7 @@ class Refit {
   }
 
  private:
-  // Candidates on either side of the current value.
-  static constexpr int kEvenReach = 6;
-  static constexpr int kCurveReach = 5;
-  static constexpr int kAffineReach = 4;
+  // The most candidates on either side of a minimum.
   static constexpr int kMinimumReach = 2;
   // From one candidate to the next, the outermost levels move by this share of a step.
   static constexpr float kSpacing = 0.1875f;

@@ -15,7 +15,7 @@ import { spanOf, spansOf, triangle, triangleNumbers } from '../models/forward/wi
 import type { Statistic } from '../models/forward.ts';
 
 /** Raise the version with a change of any step: it is a part of ids, headers and lockfiles. */
-export const REFINING = { method: 'descent', version: 1 } as const;
+export const REFINING = { method: 'descent', version: 2 } as const;
 /** The name of its self-test, beside those of the types. */
 export const REFINED = 'refined';
 
