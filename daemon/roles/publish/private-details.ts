@@ -3,16 +3,24 @@
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LOCK_FILE, LOCK_SCHEMA, type LockFile } from '../../../proto/formats/lockfile.ts';
+import {
+  earlierLockPath,
+  LOCK_BYTES_MAX,
+  LOCK_FILE,
+  LOCK_SCHEMA,
+  type LockFile,
+} from '../../../proto/formats/lockfile.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import { isUsersText, namedTexts } from '../../core/importance/text-names.ts';
 import { machineLabel } from '../../core/release/lock.ts';
+import { readLock } from '../../core/release/read-lock.ts';
 import { releaseCommand } from '../../core/release/release-command.ts';
 import type { SentFile } from '../../ports/index.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding } from '../release/release-documents.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import { readSmall } from './sent-files.ts';
 
 /** @throws FaultError privateText, unless it is a dry run */
 export async function checkTexts(
@@ -58,12 +66,26 @@ function hidingCommand(path: string): string {
 }
 
 /** The names are signed, so only the release's maker can remove them. */
-export function reportHostNames(release: LockFile | undefined, report: Report): void {
-  const names = (release?.run.peers ?? [])
+export async function reportHostNames(
+  files: readonly SentFile[],
+  release: LockFile | undefined,
+  report: Report,
+): Promise<void> {
+  if (release === undefined) return;
+  const warn = (subject: string, lockFile: LockFile, option: string): void => {
+    const names = listHostNames(lockFile);
+    if (names.length === 0) return;
+    const text = `${subject} the machines ${names.join(', ')}; to number them instead, repeat the quantd release command${option && ` with${option}`}`;
+    report({ type: 'notice', text });
+  };
+  warn(`${LOCK_FILE} and REPRODUCE.md name`, release, overwriteOption(release.lock));
+  const earlierPaths = (release.lock.earlier ?? []).map(({ quantd }) => earlierLockPath(quantd));
+  for (const sent of files.filter(({ file }) => earlierPaths.includes(file)))
+    warn(`${sent.file} names`, readLock(await readSmall(sent, LOCK_BYTES_MAX)), ' --overwrite');
+}
+
+function listHostNames({ run }: LockFile): string[] {
+  return run.peers
     .map(({ name }) => name)
     .filter((name, index) => ![machineLabel(index), LOCAL_PEER, 'a guest'].includes(name));
-  if (release === undefined || names.length === 0) return;
-  const option = overwriteOption(release.lock);
-  const text = `${LOCK_FILE} and REPRODUCE.md name the machines ${names.join(', ')}; to number them instead, repeat the quantd release command${option && ` with${option}`}`;
-  report({ type: 'notice', text });
 }

@@ -215,22 +215,40 @@ describe('other files of the folder', () => {
   });
 });
 
-test.each([
-  [['local', 'machine 2'], []],
-  [['local', 'tower'], [expect.stringContaining('name the machines tower;')]],
-])('says if the machines %j of a stored release are host names', async (names, notices) => {
-  const release = releaseOf(files);
-  const lock = JSON.parse(String(release['quantd.lock.json']));
-  lock.run.peers = names.map((name) => ({
-    name,
-    tasks: 1,
-    units: 1,
-    sourceBytes: 1,
-    resultBytes: 1,
-  }));
-  put({ 'quantd.lock.json': JSON.stringify(lock) }, release);
-  const events = await run({ confirmed: false, dryRun: true });
-  expect(events.flatMap((event) => (event.type === 'notice' ? [event.text] : []))).toEqual(notices);
+describe('host names', () => {
+  /** The lockfile of a release that these machines have made. */
+  function lockOf(release: ReturnType<typeof releaseOf>, names: readonly string[]) {
+    const lock = JSON.parse(String(release['quantd.lock.json']));
+    const work = { tasks: 1, units: 1, sourceBytes: 1, resultBytes: 1 };
+    lock.run.peers = names.map((name) => ({ name, ...work }));
+    return lock;
+  }
+
+  async function listNotices(): Promise<string[]> {
+    const events = await run({ confirmed: false, dryRun: true });
+    return events.flatMap((event) => (event.type === 'notice' ? [event.text] : []));
+  }
+
+  test.each([
+    [['local', 'machine 2'], []],
+    [['local', 'tower'], [expect.stringContaining('name the machines tower;')]],
+  ])('are reported if the machines %j of a stored release have them', async (names, notices) => {
+    const release = releaseOf(files);
+    put({ 'quantd.lock.json': JSON.stringify(lockOf(release, names)) }, release);
+    expect(await listNotices()).toEqual(notices);
+  });
+
+  test('are reported in the lockfile of an earlier version that an update has kept', async () => {
+    const earlierFile = 'earlier/quantd-0.9.0.lock.json';
+    const earlier = JSON.stringify(lockOf(releaseOf(files), ['local', 'tower']));
+    const release = releaseOf({ ...files, [earlierFile]: Buffer.from(earlier) });
+    const updated = lockOf(release, ['local']);
+    updated.lock.earlier = [{ quantd: '0.9.0', outputs: ['tiny-Q8_0.gguf'] }];
+    put({ 'quantd.lock.json': JSON.stringify(updated) }, release);
+    expect(await listNotices()).toEqual([
+      expect.stringContaining(`${earlierFile} names the machines tower;`),
+    ]);
+  });
 });
 
 test.each(['tiny-Q8_0.gguf', 'tiny-Q4_K_M.gguf', 'calibration/text.txt'])(

@@ -153,7 +153,7 @@ class Publication {
     refuseFaulty(CARD_FILE, card);
     this.#refuseLosses(release, plan);
     await checkTexts(release.files, release.lock, this.#request, this.#report);
-    reportHostNames(release.lock, this.#report);
+    await reportHostNames(release.files, release.lock, this.#report);
     await this.#checkRemoteOutputs(release, plan);
     if (confirmed) {
       const parent = existing ?? (await this.#create(isPrivate));
