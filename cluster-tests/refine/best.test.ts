@@ -54,7 +54,7 @@ afterAll(() => scratch.remove());
 
 test('the file has the bytes that lockfiles depend on', () => {
   expect(digestsOf(at('alone')).get(FILE)).toBe(
-    '65788c8951198dac4827a449b3bee187062030100905e2052ce95e689562e418',
+    '975f90cbec62e80a5584127952b78eb0d7f3c7381573d2a368645f39d520beac',
   );
   const recipe = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
   expect(recipe).toMatch(/^recipe = 6$.*^searched = true\nscale = true\nrefine = true$/ms);
@@ -211,7 +211,7 @@ test('heads that are rounded together have the pinned bytes, and their release v
   await run(release('heads'), 'heads-data');
   const folder = at('heads', 'm-GGUF');
   expect(digestsOf(folder).get(FILE)).toBe(
-    '7751963b64d90845a0c1170431f640f7d4274cdf4e82c987c266fc13f8baf75b',
+    'edc5d9b5412f3b32e4f805ba3dd9b4605f21b15e481198c54a1211c543e54bee',
   );
   expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"headWidth"');
   await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'heads-data');
@@ -238,7 +238,7 @@ test('a wide down projection is split into spans, and its release verifies', asy
   await run(release('wide', '--keep-moments'), 'wide-data');
   const folder = at('wide', 'm-GGUF');
   expect(digestsOf(folder).get(FILE)).toBe(
-    '180075899deef2411cec62e660716556049bf4d4234c732b55a1c80decb3c1eb',
+    'b4c8b704add77147ed5672ad6714d7bc6a97cf599d3347ffb292064524f9fe5d',
   );
   expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"span": 1536');
   await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'wide-data');

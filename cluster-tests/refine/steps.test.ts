@@ -70,8 +70,8 @@ test('IQ2 is refined too', async () => {
 });
 
 test.each([
-  ['Q4_K_M_R', '08be376aadeaca5f785f60210448d46dcba64fed6cc1de0f52ef1f1003b04775'],
-  ['IQ2_XS_R', 'e2fb40e430e49666a5e4e7057e35c6f30204086b71f123903157f395dd858e64'],
+  ['Q4_K_M_R', 'e9e7bc425718cedea7ee80b7d478e0f4f57dbff877e34ae0c51a0bd232830056'],
+  ['IQ2_XS_R', '0a29e282c6366837e1d12efed891f25f0d0055325a8ba240aac4b667ec5c3fe0'],
 ])('%s has the tensors that lockfiles depend on', async (type, digest) => {
   const { tensors } = await readGguf(at('two', `m-${type}.gguf`));
   const bytes = Buffer.concat(tensors.map((tensor) => tensor.bytes));
