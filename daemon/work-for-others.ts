@@ -5,8 +5,8 @@
  */
 
 import { join } from 'node:path';
-import type { HelpView } from '../proto/events/events.ts';
 import { takesTurns } from '../proto/formats/run-record.ts';
+import type { HelpView } from '../proto/reports/status.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import type { DiskFragmentStore } from './adapters/disk/fragment-store.ts';

@@ -1,8 +1,8 @@
 /** The daemon of `up` or `join`, which is a child of the command and stops on the command's signals. */
 
 import type { ChildProcess } from 'node:child_process';
-import type { Status } from '../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../proto/fault.ts';
+import type { Status } from '../../proto/reports/status.ts';
 import { commandFaults } from '../faults.ts';
 import { system } from '../system/system.ts';
 import { bundledDaemon, readiness, startDaemon } from './daemon.ts';

@@ -6,9 +6,9 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command, OptionValues } from 'commander';
-import type { Status } from '../../proto/events/events.ts';
 import { exitCodes } from '../../proto/fault.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
+import type { Status } from '../../proto/reports/status.ts';
 import { RESTART_EXIT_CODE, UPGRADED_EXIT_CODE } from '../../proto/reports/upkeep.ts';
 import {
   type GUEST_NAMES,

@@ -154,7 +154,9 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
       )}
       {setup && choice && type && jobs && !isInvalid && (
         <StartStep
-          {...{ type, jobs, isOutdated }}
+          type={type}
+          jobs={jobs}
+          isOutdated={isOutdated}
           hasMmproj={choice.report.encoders === 'kept'}
           model={choice.model}
           folder={form.folder || setup.folder}

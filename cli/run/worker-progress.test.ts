@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest';
-import type { HelpView } from '../../proto/events/events.ts';
+import type { HelpView } from '../../proto/reports/status.ts';
 import type { Client } from '../client/client.ts';
 import { printJson } from '../format.ts';
 import { finishedText, workingText } from '../views/status-view.ts';

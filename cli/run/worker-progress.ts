@@ -5,7 +5,7 @@
  */
 
 import { printable } from '../../proto/encoding/escape.ts';
-import type { HelpView } from '../../proto/events/events.ts';
+import type { HelpView } from '../../proto/reports/status.ts';
 import type { Client } from '../client/client.ts';
 import { print, printJson } from '../format.ts';
 import { finishedText, workingText } from '../views/status-view.ts';

@@ -1,10 +1,10 @@
 /** The state of a daemon as text. */
 
 import { buildText } from '../../proto/build.ts';
-import type { HelpView, Status } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { DRY_RUNS_FROM } from '../../proto/formats/run-record.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
+import type { HelpView, Status } from '../../proto/reports/status.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';

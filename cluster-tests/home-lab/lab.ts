@@ -4,7 +4,7 @@ import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from '../../cli/client/client.ts';
-import type { Status } from '../../proto/events/events.ts';
+import type { Status } from '../../proto/reports/status.ts';
 import { type Daemon, startDaemon } from '../support/cluster.ts';
 import { providePackage } from '../support/install/test-package.ts';
 import { mustRunQuantd } from '../support/quantd.ts';

@@ -18,6 +18,7 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import { Account } from './account.ts';
+import { applyFailure } from './apply-failure.ts';
 import { buildsOf, type WorldBuild } from './builds.ts';
 import { generatedJob, runJob } from './command.ts';
 import { hold, type Life, type Plant, runIdOf } from './daemons.ts';
@@ -25,10 +26,10 @@ import { CoordinatorFiles, OUT } from './fakes/coordinator-files.ts';
 import { type DiskWitness, FakeDisk } from './fakes/disk.ts';
 import { FragmentDisk } from './fakes/fragment-store.ts';
 import { downloadedRemote } from './fakes/hub.ts';
-import type { KernelSpeed } from './fakes/kernels.ts';
 import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
 import { fakeSource, SourceWriter } from './fakes/source.ts';
 import type { SimulatedGuests } from './guests.ts';
+import { inventMachine } from './invent-machine.ts';
 import { LeaseAccount } from './lease-account.ts';
 import { Machine } from './machine.ts';
 import type { Measuring } from './measuring.ts';
@@ -192,7 +193,11 @@ export class Cluster {
     const name = isCoordinator ? COORDINATOR : peerIdOf(`worker${index}`);
     const disk = this.#watchedDisk(index, name);
     const generated =
-      this.#measuring?.inventMachine(isCoordinator) ?? this.#inventMachine(name, isCoordinator);
+      this.#measuring?.inventMachine(isCoordinator) ??
+      inventMachine(this.#rng, this.#scenario, this.#model.plan, {
+        isCoordinator,
+        outputBytes: this.#outputBytes(name),
+      });
     const { speeds } = this.#scenario;
     const { speed, offer } =
       this.#simulatedGuests?.equip(index, name, generated) ??
@@ -285,27 +290,6 @@ export class Cluster {
     const { outputs, tightDisk } = this.#scenario;
     if (outputs === undefined || (tightDisk && name === peerIdOf('worker1'))) return 0;
     return this.#model.plan.outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
-  }
-
-  /**
-   * Memory for some tasks at least, seldom for all. Where the coordinator makes nothing itself, the
-   * last worker alive must have space for the whole source.
-   */
-  #inventMachine(name: string, isCoordinator: boolean): Pick<Life, 'speed' | 'offer'> {
-    const rng = this.#rng;
-    const speed = inventSpeed(rng, this.#scenario.kind !== 'troubled');
-    const { tasks, sourceBytes } = this.#model.plan;
-    const largest = Math.max(...tasks.map(({ memoryBytes }) => memoryBytes));
-    const isNeeded = !this.#scenario.coordinatorWorks;
-    const offer = {
-      threads: rng.between(1, 4),
-      ramBytes: largest * rng.between(1, 6),
-      diskBytes:
-        Math.ceil(sourceBytes * rng.pick(isNeeded ? [1, 2] : [0, 0.2, 0.5, 1, 2])) +
-        this.#outputBytes(name),
-      bytesPerSecond: isCoordinator && isNeeded ? 0 : Math.ceil(speed.bytesPerMs * 1000),
-    };
-    return { speed, offer };
   }
 
   /** The command is run again after every end but the good one. */
@@ -431,44 +415,13 @@ export class Cluster {
   #befall({ machine: index, what }: PlannedFailure): void {
     const machine = this.#machines[index];
     if (machine === undefined) return;
-    const links = this.#network.linksOf(machine.name);
-    switch (what.kind) {
-      case 'kill':
-      case 'power cut':
-        this.#leases.seeDeath(machine.name);
-        if (what.kind === 'kill') machine.kill();
-        else machine.cutPower();
-        machine.startIn(what.awayMs);
-        break;
-      case 'stall':
-        machine.stall(what.forMs);
-        break;
-      case 'broken links':
-        for (const link of links) {
-          if (this.#rng.chance(0.7)) this.#network.breakLink(link, what.forMs);
-        }
-        break;
-      case 'disconnect':
-        for (const link of links) this.#network.disconnect(link, this.#rng.chance(0.5));
-        break;
-      case 'move':
-        this.#network.move(machine.name);
-        break;
-      case 'full disk':
-        machine.disk.trouble.fullUntilMs = this.#world.nowMs + what.forMs;
-        machine.fragments.fullUntilMs = this.#world.nowMs + what.forMs;
-        break;
-      case 'deleted files':
-        for (const files of machine.fragments.runs.values()) files.clear();
-        break;
-      case 'changed source':
-        this.#sourceWriter.overwrite(what.forMs);
-        break;
-      case 'interrupt':
-        this.#world.tell(() => `${COORDINATOR} is interrupted`);
-        this.#drain.abort();
-        break;
-    }
+    applyFailure(what, machine, {
+      world: this.#world,
+      network: this.#network,
+      leases: this.#leases,
+      sourceWriter: this.#sourceWriter,
+      interrupt: () => this.#drain.abort(),
+    });
   }
 
   #calm(): void {
@@ -531,9 +484,4 @@ export class Cluster {
       throw new Violation(`${sent} source bytes sent instead of ${this.#model.plan.sourceBytes}`);
     }
   }
-}
-
-function inventSpeed(rng: Rng, isEven: boolean): KernelSpeed {
-  if (isEven) return { leastMs: rng.between(5, 50), bytesPerMs: 10_000 };
-  return { leastMs: rng.skewed(1, 3_000), bytesPerMs: rng.skewed(100, 100_000) };
 }

@@ -6,7 +6,6 @@
  */
 
 import { basename } from 'node:path';
-import type { Status } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { isTrial, mayRetry, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
 import type { RunResult } from '../../proto/page/answers.ts';
@@ -21,6 +20,7 @@ import type {
   SharedOverview,
 } from '../../proto/reports/overview.ts';
 import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
+import type { Status } from '../../proto/reports/status.ts';
 import { type HubAccess, type RunRequest, runRequest } from '../../proto/requests/requests.ts';
 import type { LocalOverviews } from '../adapters/api/overview-api.ts';
 import { readLatestRecords } from '../adapters/disk/run-records.ts';

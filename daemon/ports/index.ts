@@ -2,7 +2,6 @@
  * The interfaces through which roles do I/O. Adapters implement them; tests may pass fakes instead.
  */
 
-import type { Status } from '../../proto/events/events.ts';
 import type { LogLevel, LogSubject } from '../../proto/formats/log-entry.ts';
 import type {
   BlobName,
@@ -16,6 +15,7 @@ import type {
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type { HeldItem } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
+import type { Status } from '../../proto/reports/status.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import type { TextRule } from '../core/calibration/text-rules.ts';
 import type { RegisterPlan } from '../core/models/forward/registers.ts';

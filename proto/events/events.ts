@@ -7,16 +7,14 @@
  *   POST /v1/runs/N/pause  the same, but the next daemon continues the run
  *   POST /v1/inspect       InspectRequest ──▶ InspectReport (reports/inspect.ts)
  *   POST /v1/gguf-model    InspectRequest ──▶ GgufModelReport (reports/gguf-model.ts)
- *   GET /v1/status         Status
+ *   GET /v1/status         Status (reports/status.ts)
  *   POST /v1/end           end this daemon; another one continues its runs
  *
  * It is served on a socket in the daemon's data directory, which only its owner can open. Every
  * failure is a FaultMessage (fault.ts).
  */
 
-import type { Build } from '../build.ts';
 import type { FaultMessage } from '../fault.ts';
-import type { LimitOptions } from '../requests/limit-options.ts';
 import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
@@ -456,55 +454,3 @@ export type RunEvent =
       readonly stages?: readonly StageCosts[];
     }
   | ({ readonly type: 'fault' } & FaultMessage);
-
-/** What a machine has done for the current runs of another machine. */
-export interface HelpView {
-  /** The name of the other machine. */
-  readonly machine: string;
-  /** Chunks × layers that it has measured. */
-  readonly steps: number;
-  /** Source bytes that it has quantized. */
-  readonly sourceBytes: number;
-  /** Outputs that it writes. */
-  readonly outputs: number;
-  /** Layers that it holds for a tuning. */
-  readonly tunedLayers?: number | undefined;
-  /** The repository of a whole run that it computes. */
-  readonly repository?: string | undefined;
-}
-
-export interface Status extends Build {
-  readonly pid: number;
-  readonly dataDirectory: string;
-  readonly name: string;
-  readonly uptimeSeconds: number;
-  readonly isa: string;
-  readonly isas: readonly string[];
-  readonly threads: number;
-  readonly ramBytes: number;
-  /** Without `--ram`: the memory that a layer may take if it needs more than `ramBytes`. */
-  readonly ramBytesMax?: number | undefined;
-  readonly diskBytes: number | null;
-  readonly residentBytes: number;
-  /** The options of a daemon that a command has started and that ends by itself. */
-  readonly manner?: string;
-  /** The limits that the machine remembers. A daemon that was started before an upgrade reports none. */
-  readonly limits?: LimitOptions;
-  /** Why this machine is paused, in words that follow "paused". */
-  readonly pause?: string | undefined;
-  /** One for each machine that this one works for. */
-  readonly helps: readonly HelpView[];
-  /** 99th percentile of the event loop's delay since the last request. */
-  readonly eventLoopDelayMs: number;
-  readonly runs: readonly {
-    readonly run: number;
-    readonly kind: string;
-    readonly source: string;
-    readonly stage: string;
-    readonly bytesDone: number;
-    readonly bytesTotal: number;
-    readonly secondsLeft?: number;
-    /** Of a spread run: the machines that have it. */
-    readonly machines?: readonly string[] | undefined;
-  }[];
-}

@@ -4,9 +4,9 @@
  *   records, runs of the daemon ──▶ linesOf ──▶ a RunLine each
  */
 
-import type { Status } from '../events/events.ts';
 import type { FaultMessage } from '../fault.ts';
 import { isAhead, placeOf, type RunProgress, type RunRecord } from '../formats/run-record.ts';
+import type { Status } from '../reports/status.ts';
 import type { RunRequest } from '../requests/requests.ts';
 
 /** `cut off`: the daemon was killed, and the next one continues the run. */

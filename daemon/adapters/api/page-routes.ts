@@ -11,7 +11,6 @@ import { join } from 'node:path';
 import { type Context, Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { stream } from 'hono/streaming';
-import type { Status } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
   PageFailure,
@@ -43,6 +42,7 @@ import {
 } from '../../../proto/page/requests.ts';
 import type { Computer } from '../../../proto/reports/computer.ts';
 import type { ListedRun, Overview } from '../../../proto/reports/overview.ts';
+import type { Status } from '../../../proto/reports/status.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { chooseMulticastAddress } from '../system/lan-interfaces.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';

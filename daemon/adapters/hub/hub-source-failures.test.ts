@@ -65,7 +65,8 @@ describe('the download URL of a file', () => {
 
   test('is resolved once and reused for every range', { tags: 'long' }, async () => {
     expect(await readRanges(1_600)).toEqual({
-      ...{ statuses: [206, 302], asked: 1_601 },
+      statuses: [206, 302],
+      asked: 1_601,
       cdns: new Set([expect.any(String)]),
     });
   });

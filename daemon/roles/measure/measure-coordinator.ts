@@ -39,8 +39,8 @@ import type { Watched } from '../shared/watch.ts';
 import { HeldSums } from './held-sums.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
-import { FarLinks, noticeOf } from './measure-links.ts';
-import { endsWithHead, measureSnapshot } from './measure-snapshot.ts';
+import { FarLinks } from './measure-links.ts';
+import { measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage, runOwnLease } from './own-stage.ts';
 import { type Given, PassLeases } from './pass-leases.ts';
@@ -50,6 +50,7 @@ import {
   type MeasurePorts,
   type Measuring,
 } from './prepare-measure.ts';
+import { ScheduleReporter } from './schedule-reporter.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
 import { storeOutput } from './window-output.ts';
 
@@ -69,12 +70,12 @@ export class MeasureCoordinator {
   readonly #held: HeldSums | undefined;
   readonly #leases: PassLeases;
   readonly #snapshot: Snapshot;
+  readonly #reporter: ScheduleReporter;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #given = new Map<number, Given>();
   readonly #links = new FarLinks();
   readonly #groups: number[];
   #finished: Deferred<void> | undefined;
-  #isStuck = false;
   /** Deletions in progress; each may reveal that other groups have lost their sums too. */
   #voiding = 0;
   /** Set when a bad chunk has ended the pass, which is then never resumed. */
@@ -153,6 +154,13 @@ export class MeasureCoordinator {
       onNotice: (text) => this.#notice(text),
     });
     this.#snapshot = measureSnapshot(of, leases, this.machines);
+    this.#reporter = new ScheduleReporter({
+      of,
+      isCluster: network !== undefined,
+      nameOf: (peer) => this.machines.share(peer).name,
+      report: (event) => context.report(event),
+      onNotice: (text) => this.#notice(text),
+    });
     this.#offloaded =
       guests &&
       new OffloadedGroups({
@@ -282,7 +290,6 @@ export class MeasureCoordinator {
   }
 
   #perform(effect: MeasurementEffect): void {
-    const nameOf = (peer: PeerId): string => this.machines.share(peer).name;
     const given = 'lease' in effect ? this.#given.get(effect.lease) : undefined;
     switch (effect.kind) {
       case 'lease':
@@ -298,29 +305,8 @@ export class MeasureCoordinator {
         break;
       case 'finished':
         break;
-      case 'placed': {
-        const stages = effect.stages.map(({ from, to, peers }) => ({
-          from,
-          to,
-          ...(endsWithHead(this.#of, to) && { hasHead: true as const }),
-          names: peers.map(nameOf),
-        }));
-        if (this.#ports.network !== undefined) this.#context.report({ type: 'layers', stages });
-        break;
-      }
-      case 'stuck': {
-        // Workers also decline layers while the hub is down.
-        if (this.#of.chains?.isRelaying) break;
-        const why = `layers ${effect.from} to ${effect.to - 1} have ${effect.sourceBytes} bytes of weights`;
-        // A machine with more space may come later; until then the measurement waits.
-        if (!this.#isStuck) this.#notice(`${measureFaults.noStage.what}: ${why}`);
-        this.#isStuck = true;
-        break;
-      }
-      default: {
-        const name = effect.peer === LOCAL_PEER ? 'the coordinator' : nameOf(effect.peer);
-        this.#notice(`${name} ${noticeOf(effect)}`);
-      }
+      default:
+        this.#reporter.report(effect);
     }
   }
 

@@ -8,7 +8,7 @@
 
 import type { Assignment } from '../../../proto/assignment.ts';
 import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
-import type { EventOf, HelpView, RunEvent } from '../../../proto/events/events.ts';
+import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import type {
   Assign,
   AssignedBlob,
@@ -18,6 +18,7 @@ import type {
   RunId,
   SourceOrigin,
 } from '../../../proto/peer/peer-messages.ts';
+import type { HelpView } from '../../../proto/reports/status.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { cleanName } from '../../core/membership/names.ts';

@@ -5,8 +5,8 @@
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
-import type { HelpView } from '../../../proto/events/events.ts';
 import type { PeerId, RunId, TuneLayers, TunePass } from '../../../proto/peer/peer-messages.ts';
+import type { HelpView } from '../../../proto/reports/status.ts';
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
 import { weightSources } from '../../core/plan/layer-source.ts';
 import { passOf } from '../../core/score/passes.ts';

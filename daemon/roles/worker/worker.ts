@@ -7,7 +7,6 @@
  */
 
 import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
-import type { HelpView } from '../../../proto/events/events.ts';
 import type {
   BlobName,
   Download,
@@ -20,6 +19,7 @@ import type {
   RunId,
   StageLease,
 } from '../../../proto/peer/peer-messages.ts';
+import type { HelpView } from '../../../proto/reports/status.ts';
 import { visitsOf } from '../../core/models/forward/visits.ts';
 import { OF_SOURCE, type Pass, passOf, sourcePassOf } from '../../core/score/passes.ts';
 import type { Kernels, Methods, Work } from '../../ports/index.ts';
