@@ -143,18 +143,19 @@ export function makingsOf({ tensor, extents, importance, columns, moments: gram 
   });
 }
 
-/** Seconds for a task on the machine that was measured. */
-export function taskSeconds(task: Task, costs: QuantizeCosts): number {
-  if (!hasSource(task)) return 0;
-  const element = sourceType(task.tensor);
-  const elements = task.group.rows * task.columns;
-  const making = makingsOf(task).map(costs.making);
-  return elements * making.reduce((sum, seconds) => sum + seconds, costs.reading(element));
-}
-
 // The share of a machine's processor time that kernels and their digests take while it quantizes; the
 // rest goes to reading and writing: docs/internals/costs.md, between 0.73 for six types and 0.84 for one.
-export const KERNELS_SHARE = 0.78;
+// Refining computes several times as long for the same bytes.
+const KERNELS_SHARES = { plain: 0.78, refined: 0.95 };
+
+/** Seconds for a task on the machine that was measured, with its reading and writing. */
+export function taskSeconds(task: Task, costs: QuantizeCosts): number {
+  if (!hasSource(task)) return 0;
+  let seconds = costs.reading(sourceType(task.tensor)) / KERNELS_SHARES.plain;
+  for (const way of makingsOf(task))
+    seconds += costs.making(way) / KERNELS_SHARES[way.moments === undefined ? 'plain' : 'refined'];
+  return task.group.rows * task.columns * seconds;
+}
 
 /** The passes of a score: one through the source, and one for each file. */
 export function scorePasses({ names, scored = names }: EstimateRequest): number {
@@ -174,7 +175,7 @@ export function runWorkOf(request: EstimateRequest): RunWork | undefined {
       : 0;
   let [seconds, blocks] = [0, request.overlapsPasses ? 0 : (measuring?.gramBytes ?? 0)];
   for (const task of plan.tasks) {
-    seconds += taskSeconds(task, costs) / KERNELS_SHARE;
+    seconds += taskSeconds(task, costs);
     blocks += task.memoryBytes - task.group.sourceBytes;
   }
   return {

@@ -26,7 +26,6 @@ import {
   type EstimateOffer,
   type EstimateRequest,
   hasSource,
-  KERNELS_SHARE,
   type MeasuringWork,
   scorePasses,
   taskSeconds,
@@ -264,14 +263,14 @@ function quantizingSeconds(request: EstimateRequest, { peers, held }: PlacedWork
   const seconds = quantizeSeconds({
     ...{ tasks: plan.tasks, held, workersDownload },
     offers: peers.map(({ offer }) => offer),
-    workOf: (task) => (taskSeconds(task, costs) * costs.speed) / KERNELS_SHARE,
+    workOf: (task) => taskSeconds(task, costs) * costs.speed,
   });
   return Number.isFinite(seconds) ? seconds : null;
 }
 
 /** The speed of a machine, relative to the one that was measured. */
 function rateOf({ costs }: EstimateRequest, { speed }: EstimateOffer): number {
-  return (KERNELS_SHARE * speed) / costs.speed;
+  return speed / costs.speed;
 }
 
 /** Seconds that a machine computes, at most those of the stages. */
