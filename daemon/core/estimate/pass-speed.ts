@@ -4,14 +4,11 @@ import type { Forward } from '../models/forward.ts';
 
 // Amdahl's law: the main thread's work between layers, and the waiting at the end of each parallel loop.
 const SERIAL_SHARES = { dense: 0.015, experts: 0.04 };
-// Matmuls in I8 are so fast that decoding weights and storing activations count for more.
-const I8_SHARE = 0.85;
 
 /** @param timed multiplications per second, as if every thread were always busy */
 export function estimatePassSpeed(timed: number, threads: number, forward: Forward): number {
   const kind = isDense(forward) ? 'dense' : 'experts';
-  const share = forward.layers[0]?.precision === 'I8' ? I8_SHARE : 1;
-  return (share * timed) / (1 + SERIAL_SHARES[kind] * (threads - 1));
+  return timed / (1 + SERIAL_SHARES[kind] * (threads - 1));
 }
 
 export function isDense({ layers }: Pick<Forward, 'layers'>): boolean {

@@ -24,7 +24,7 @@ const TOKENS = 512;
 const ITERATIONS = 24;
 const ITERATIONS_MS = 150;
 // In place of LAYER_SHARE: the timed matmul already rounds its operands, which is most of such a layer's other work.
-const DENSE_INTEGER_SHARE = 0.85;
+const DENSE_INTEGER_SHARE = 0.95;
 // A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 16 * 1024 * 1024;
 
