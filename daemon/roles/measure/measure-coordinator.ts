@@ -40,17 +40,16 @@ import { HeldSums } from './held-sums.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
 import { FarLinks } from './measure-links.ts';
-import { measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage, runOwnLease } from './own-stage.ts';
 import { type Given, PassLeases } from './pass-leases.ts';
+import { measureSnapshot, ScheduleReporter } from './pass-reports.ts';
 import {
   layerRange,
   type MeasureContext,
   type MeasurePorts,
   type Measuring,
 } from './prepare-measure.ts';
-import { ScheduleReporter } from './schedule-reporter.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
 import { storeOutput } from './window-output.ts';
 

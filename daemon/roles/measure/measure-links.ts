@@ -1,7 +1,6 @@
-/** Follows the links of a pass: the order in which weights use them, their speeds, and notices about them. */
+/** Follows the links of a pass: the order in which weights use them, and their speeds. */
 
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
-import type { MeasurementEffect } from '../../core/schedule/measurement-events.ts';
 import type { ConnectedPeer, LinkSpeed, Network } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
@@ -43,32 +42,6 @@ export class SendOrder {
 function atMostOnce(call: () => void): () => void {
   const waiting = [call];
   return () => waiting.pop()?.();
-}
-
-type OfPeer = Extract<MeasurementEffect, { kind: 'slow' | 'broken' | 'far' }>;
-
-/** The text that follows the machine's name. */
-export function noticeOf(effect: OfPeer): string {
-  switch (effect.kind) {
-    case 'slow':
-      return `is ${effect.times.toFixed(0)} times slower than it announced and gets fewer layers`;
-    case 'broken':
-      // The usual cause is a switch that drops large packets.
-      return 'is left out because its connection keeps dropping: check the cable and MTU';
-    case 'far':
-      return `${farTexts[effect.gets]} (${linkText(effect.link)})`;
-  }
-}
-
-const farTexts = {
-  groups: 'measures whole groups of chunks, to send less over its internet connection',
-  layers: 'measures layers over its internet connection',
-  nothing: 'is not used for measuring: the others would wait for its internet connection',
-};
-
-function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
-  const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
-  return `${megabytes(toBytesPerSecond)} MB/s out, ${megabytes(fromBytesPerSecond)} back`;
 }
 
 // Tracks the connections to machines on other networks, and the speeds that a measurement assumes for them.

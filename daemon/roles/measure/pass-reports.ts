@@ -1,21 +1,25 @@
-/** Reports what each machine in a measurement is doing or waiting for. */
+/** Describes a pass to the user: its snapshot for the overview, the placement of its layers, and notices. */
 
+import type { Report } from '../../../proto/events/events.ts';
 import { layersText } from '../../../proto/events/stage-labels.ts';
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { type Pipeline, pipelineShare } from '../../core/estimate/pipeline-share.ts';
 import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
+import type { MeasurementEffect } from '../../core/schedule/measurement-events.ts';
 import { layerOf } from '../../core/schedule/placement.ts';
+import type { LinkSpeed } from '../../ports/index.ts';
 import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import { measureFaults } from './measure-faults.ts';
 import type { PassLeases } from './pass-leases.ts';
 import type { Measuring } from './prepare-measure.ts';
 
 type Seen = Pick<Machines<StageLease, { steps: number }>, 'activities' | 'here' | 'share'>;
 
 /** Whether the layer of the pass before `to` is the model's head. */
-export function endsWithHead({ model }: Measuring, to: number): boolean {
+function endsWithHead({ model }: Measuring, to: number): boolean {
   return (
     model.layers[to - 1]?.weights.every(({ tensor }) => layerOf(tensor) === undefined) ?? false
   );
@@ -93,4 +97,81 @@ function passedLayers(
   return model.layers.map(({ multiplications }, layer) => {
     return { multiplications, passed: passed[layer]?.reduce((sum, each) => sum + each, 0) ?? 0 };
   });
+}
+
+type ReportedEffect = Exclude<
+  MeasurementEffect,
+  { kind: 'lease' | 'inputs' | 'cancel' | 'release' | 'finished' }
+>;
+
+interface ReporterParts {
+  readonly of: Measuring;
+  readonly isCluster: boolean;
+  readonly nameOf: (peer: PeerId) => string;
+  readonly report: Report;
+  readonly onNotice: (text: string) => void;
+}
+
+export class ScheduleReporter {
+  readonly #parts: ReporterParts;
+  #isStuck = false;
+
+  constructor(parts: ReporterParts) {
+    this.#parts = parts;
+  }
+
+  report(effect: ReportedEffect): void {
+    const { of, isCluster, nameOf, report, onNotice } = this.#parts;
+    switch (effect.kind) {
+      case 'placed': {
+        const stages = effect.stages.map(({ from, to, peers }) => ({
+          from,
+          to,
+          ...(endsWithHead(of, to) && { hasHead: true as const }),
+          names: peers.map(nameOf),
+        }));
+        if (isCluster) report({ type: 'layers', stages });
+        break;
+      }
+      case 'stuck': {
+        // Workers also decline layers while the hub is down.
+        if (of.chains?.isRelaying) break;
+        const why = `layers ${effect.from} to ${effect.to - 1} have ${effect.sourceBytes} bytes of weights`;
+        // A machine with more space may come later; until then the measurement waits.
+        if (!this.#isStuck) onNotice(`${measureFaults.noStage.what}: ${why}`);
+        this.#isStuck = true;
+        break;
+      }
+      default: {
+        const name = effect.peer === LOCAL_PEER ? 'the coordinator' : nameOf(effect.peer);
+        onNotice(`${name} ${noticeOf(effect)}`);
+      }
+    }
+  }
+}
+
+type OfPeer = Extract<MeasurementEffect, { kind: 'slow' | 'broken' | 'far' }>;
+
+/** The text that follows the machine's name. */
+function noticeOf(effect: OfPeer): string {
+  switch (effect.kind) {
+    case 'slow':
+      return `is ${effect.times.toFixed(0)} times slower than it announced and gets fewer layers`;
+    case 'broken':
+      // The usual cause is a switch that drops large packets.
+      return 'is left out because its connection keeps dropping: check the cable and MTU';
+    case 'far':
+      return `${farTexts[effect.gets]} (${linkText(effect.link)})`;
+  }
+}
+
+const farTexts = {
+  groups: 'measures whole groups of chunks, to send less over its internet connection',
+  layers: 'measures layers over its internet connection',
+  nothing: 'is not used for measuring: the others would wait for its internet connection',
+};
+
+function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
+  const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
+  return `${megabytes(toBytesPerSecond)} MB/s out, ${megabytes(fromBytesPerSecond)} back`;
 }
