@@ -23,7 +23,11 @@ import {
   encodePeerMessage,
   FRAME_BYTES_MAX,
 } from '../../../proto/peer/peer-codec.ts';
-import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer/peer-messages.ts';
+import {
+  FRAGMENT_BYTES,
+  type PeerId,
+  type PeerMessage,
+} from '../../../proto/peer/peer-messages.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const CONTROL = '/quantd/control/1';
@@ -333,8 +337,13 @@ describe('at the transport level', () => {
 
   test('both ends drop a link that has gone silent', async () => {
     const { first, second, hold } = await wired();
+    // The nodes reconnect at once by their own addresses, so polling their peers could miss the drop.
+    const dropped = new Set<PeerId>();
+    for (const { network } of [first, second]) {
+      network.listen({ disconnected: (peer) => dropped.add(peer) });
+    }
     hold();
-    await until(() => first.network.peers().length + second.network.peers().length === 0, 9000);
+    await until(() => dropped.size === 2, 9000);
   });
 
   test('a peer that reads nothing loses its connection before it costs much memory', async () => {
