@@ -169,7 +169,7 @@ test('a release names the method and its gain; it verifies and reproduces', asyn
   const { lock } = lockFile.parse(
     JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')),
   );
-  expect(lock.contracts.refining).toEqual({ method: 'descent', version: 1 });
+  expect(lock.contracts.refining).toEqual({ method: 'descent', version: 2 });
   expect(readFileSync(join(folder, 'README.md'), 'utf8')).toMatch(
     /M\\?_R has \d+ % less KL divergence than Q3/,
   );
