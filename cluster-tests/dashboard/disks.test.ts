@@ -15,8 +15,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, test } from 'vitest';
 import { findDaemon, stopDaemon } from '../../cli/client/daemon.ts';
+import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { directoryRepository, type RepositoryFile } from '../support/hub/repository.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
@@ -45,6 +46,7 @@ async function interruptFirstRun({ hub, data }: Desk, act: () => void): Promise<
 
 describe.skipIf(requireOrSkip('disks in a browser', whyNoBrowser))('the page', () => {
   const makeDesk = useDesks();
+  afterEach(endDaemons);
 
   test.skipIf(requireOrSkip('a small disk', whyNoRoot()))(
     'names the folder whose disk is full, and resumes the run',
@@ -107,20 +109,19 @@ describe.skipIf(requireOrSkip('disks in a browser', whyNoBrowser))('the page', (
     const desk = await makeDesk();
     const [model, away] = [join(desk.home, 'model'), join(desk.home, 'away')];
     cpSync(CHECKPOINT, model, { recursive: true });
+    // A coordinator without threads opens the model, and then waits for a worker.
+    const { token } = await startDaemon(['up', '--threads', '0', '--listen', '127.0.0.1:0'], desk);
     const page = await desk.open();
-    await enter(page, 'Model', model);
-    await page.locator('.types label', { hasText: 'Q4_K_M' }).click();
-    await page.getByRole('radio', { name: 'Best file' }).check();
-    await press(page, 'Start the best file');
-    await page.locator('.run progress').waitFor();
+    const outputs = ['--type', 'Q4_K_M', '--out', desk.outputs];
+    await mustRunQuantd(['quantize', model, ...outputs, '--detach'], desk);
+    await sees(page, /waiting for a worker/);
     renameSync(model, away);
+    await startDaemon(['join', token, '--threads', '1'], { data: join(desk.home, 'worker') });
     const fault = page.locator('.run .fault', { hasText: 'disappeared while it was in use' });
     await fault.getByText('Put it back. Then try again.').waitFor();
     await look(page, 'source-gone');
     renameSync(away, model);
     await press(page, 'Resume run 1');
-    await page.locator('.run progress').waitFor();
-    await press(page, 'Cancel run 1');
-    await page.locator('.headline', { hasText: 'Cancelled' }).waitFor();
+    await sees(page, 'read back and verified');
   });
 });
