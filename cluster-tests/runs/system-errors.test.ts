@@ -145,12 +145,12 @@ test('refuses an --out path whose parent is a file', async () => {
 test('deleting sums during calibration fails the run, and a retry recomputes them', async () => {
   const data = at('data-deleted');
   const daemon = await connectQuantd(data, ['--threads', '1']);
-  const run = startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data);
+  const run = startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 256 }), data);
   await run.until(measuredPast(0.5));
   renameSync(join(data, 'measurements'), at('away'));
   await expect(run.done).rejects.toThrow('QD-6112');
   // What is missing is measured again.
-  await startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data).done;
+  await startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 256 }), data).done;
   expect(existsSync(at('deleted.gguf'))).toBe(true);
   await daemon.close();
 });
