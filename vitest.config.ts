@@ -62,11 +62,12 @@ const config: ViteUserConfig = defineConfig({
     // Releases are scored only where a test asks for it.
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0', PATH },
     globalSetup: ['./cluster-tests/support/daemon-pool.ts'],
-    setupFiles: ['./daemon/polyfill.ts', './cluster-tests/support/setup.ts'],
+    setupFiles: ['./cluster-tests/support/setup.ts'],
     testTimeout: 240_000,
     hookTimeout: 240_000,
     pool: 'forks',
-    experimental: { fsModuleCache: true, fsModuleCachePath: 'build/vitest-cache' },
+    fsModuleCache: true,
+    fsModuleCachePath: 'build/vitest-cache',
     projects: [
       { extends: true, test: { name: 'online', include: onlineTests, exclude } },
       { extends: true, test: { name: 'network', include: networkTests, exclude, env } },

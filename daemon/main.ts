@@ -7,7 +7,6 @@
  * own threads.
  */
 
-import './polyfill.ts';
 import { createHash, randomInt } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';

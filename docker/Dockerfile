@@ -4,12 +4,12 @@
 #     quantize /models/gemma --type Q4_K_M --out /models/gguf
 # Of --cpus and --memory it takes what it is given; --user may be any.
 # How it is built stands in docker/build-image.mjs; this file only copies.
-FROM node:24.24.0-bookworm-slim AS build
+FROM node:26.15.1-bookworm-slim AS build
 WORKDIR /source
 COPY . .
 RUN node docker/build-image.mjs /image
 
-FROM node:24.24.0-bookworm-slim
+FROM node:26.15.1-bookworm-slim
 COPY --from=build /image/ /
 # A new volume takes owner and permissions of the directory that it covers: those of --user may write too.
 RUN install -d -m 1777 -o 1000 -g 1000 /data /invite

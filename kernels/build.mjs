@@ -334,7 +334,7 @@ function chooseCompiler(clang) {
   }
   const name = process.env.CXX ?? (clang ? 'clang++' : 'g++');
   const command = clang
-    ? 'apt-get install clang-14 libclang-rt-14-dev'
+    ? 'apt-get install clang-22 libclang-rt-22-dev'
     : toolchain.compilerCommand();
   throw new BuildError(
     `there is no C++ compiler: ${name} does not run\n${command}`,

@@ -186,7 +186,7 @@ const unusedSets = { win32: /^amx/, darwin: /^(amx|avx512|avxvnni|neoni8mm)/ };
 const tunings = { 'affine-avx512': ['-mtune=icelake-server', '-funroll-loops'] };
 
 const commonFlags = [
-  '-std=c++20',
+  '-std=c++23',
   ...['-iquote', kernelsDirectory],
   '-fPIC',
   // One rounding per written operation: without this GCC and Clang fuse a product with a sum,
@@ -213,7 +213,7 @@ const sanitizeFlags = [
 ];
 
 // libFuzzer comes with clang alone; which also compiles under sanitizers several times as fast.
-const clangs = ['clang++', ...[14, 15, 16, 17, 18, 19, 20].map((major) => `clang++-${major}`)];
+const clangs = ['clang++-22', 'clang++'];
 
 /**
  * The first of $CXX, g++, clang++ that runs, or of the clangs alone if `clang`; undefined when none

@@ -6,13 +6,13 @@ import { spawnSync } from 'node:child_process';
 export const ZIG_VERSION = '0.15.2';
 
 /**
- * The target and the oldest CPU of each platform. The systems are the oldest that Node 22 supports.
+ * The target and the oldest CPU of each platform. The systems are the oldest that Node 26 supports.
  * @type {Record<string, { target: string, cpu: string } | undefined>}
  */
 const platforms = {
   'win32-x64': { target: 'x86_64-windows-gnu', cpu: 'x86_64' },
-  'darwin-arm64': { target: 'aarch64-macos.11.0', cpu: 'apple_m1' },
-  'darwin-x64': { target: 'x86_64-macos.11.0', cpu: 'x86_64' },
+  'darwin-arm64': { target: 'aarch64-macos.13.5', cpu: 'apple_m1' },
+  'darwin-x64': { target: 'x86_64-macos.13.5', cpu: 'x86_64' },
   'linux-x64': { target: 'x86_64-linux-gnu.2.28', cpu: 'x86_64' },
 };
 

@@ -19,7 +19,7 @@ const soak = process.argv.includes('--soak');
 const FUZZ_SECONDS = 1200;
 const CHECKS = ['check', 'check-forward', 'check-executor', 'check-forward-ops', 'check-backward'];
 const ARM = 'aarch64-linux-gnu-';
-const clang = process.env.CXX ?? 'clang++-14';
+const clang = process.env.CXX ?? 'clang++-22';
 
 /** Whether a part's compilers are there; a soak that leaves something out has not passed. */
 function provideCompilers(commands, packages) {
@@ -73,7 +73,7 @@ async function checkArm() {
   ]);
 }
 
-const provideClang = () => provideCompilers([clang], ['clang-14', 'libclang-rt-14-dev']);
+const provideClang = () => provideCompilers([clang], ['clang-22', 'libclang-rt-22-dev']);
 const sanitized = (args) => CHECKS.map((name) => [join(programs, `${name}-sanitize`), args]);
 
 /** The executor and the scalar kernels under sanitizers. Each further set takes minutes to compile. */

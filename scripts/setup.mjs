@@ -19,8 +19,7 @@ import { readNotice } from './notice.mjs';
 import { bundlePage } from './page.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const NODE_MIN = [20, 20];
-const NODE_MAINTAINED = 22;
+const NODE_MIN = 26;
 
 /** Runs a command in the project's directory; ends the process when it fails. */
 export function runOrExit(command, args, options = {}) {
@@ -49,15 +48,8 @@ export async function timed(work) {
 }
 
 function checkNode() {
-  const [major, minor] = process.versions.node.split('.').map(Number);
-  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) {
-    if (major < NODE_MAINTAINED)
-      console.log(`Node ${major} is no longer maintained: upgrade to Node 22 or newer`);
-    return;
-  }
-  console.error(
-    `quantd needs Node ${NODE_MIN.join('.')} or newer; this is ${process.versions.node}`,
-  );
+  if (Number.parseInt(process.versions.node, 10) >= NODE_MIN) return;
+  console.error(`quantd needs Node ${NODE_MIN} or newer; this is ${process.versions.node}`);
   process.exit(3);
 }
 
@@ -76,7 +68,7 @@ export function installPackages(dev) {
   dev ||= stamp.dev === true || existsSync(`${root}/node_modules/vitest`);
   const scope = dev ? ['--include=dev'] : ['--omit=dev'];
   // The oracle package is for x86-64 Linux alone: elsewhere the tests that need it say so.
-  // npm 10 checks its platform even with --omit=dev.
+  // npm may check its platform even with --omit=dev.
   const foreign = process.platform !== 'linux' || process.arch !== 'x64';
   const force = foreign ? ['--force'] : [];
   console.log('installing packages from npm, up to a minute or two');
@@ -141,7 +133,7 @@ export async function bundle(
     outExtension: { '.js': '.mjs' },
     bundle: true,
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     format: 'esm',
     sourcemap,
     metafile: true,

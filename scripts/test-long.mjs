@@ -29,7 +29,7 @@ const TOOLS = {
   openssl: ['openssl'],
   'aarch64-linux-gnu-g++': ['g++-aarch64-linux-gnu'],
   'qemu-aarch64': ['qemu-user'],
-  'clang++-14': ['clang-14', 'libclang-rt-14-dev'],
+  'clang++-22': ['clang-22', 'libclang-rt-22-dev'],
   'llvm-objdump': ['llvm'],
   wine: ['wine', 'wine64'],
   curl: ['curl'],

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 120
     # The tests install Debian packages, and make network namespaces and mounts.
     container:
-      image: node:22-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # Kernels that are linked on Debian 12 load with glibc 2.28.
-    container: node:22-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,7 +38,6 @@ jobs:
       fail-fast: false
       matrix:
         runner: [windows-2025, macos-15, macos-15-intel, ubuntu-24.04, ubuntu-24.04-arm]
-        node: [22, 24]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
@@ -47,7 +46,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
       - uses: actions/download-artifact@v5
         with:
           name: package

@@ -273,10 +273,8 @@ export function bundledDaemon(): string {
  */
 const HEAP_OPTIONS = ['--heap-growing-percent=200'];
 
-/** Node's HTTP client otherwise reserves 10 GB of addresses, and crashes under `ulimit -v`. Node 22.0 lacks the option. */
-const WASM_OPTIONS = ['--disable-wasm-trap-handler'].filter((option) =>
-  process.allowedNodeEnvironmentFlags.has(option),
-);
+/** Node's HTTP client otherwise reserves 10 GB of addresses, and crashes under `ulimit -v`. */
+const WASM_OPTIONS = ['--disable-wasm-trap-handler'];
 
 async function nodeArgs(script: string, notify: Notify): Promise<string[]> {
   const addon = await provideKernels(dirname(script), cacheDirectory, notify);

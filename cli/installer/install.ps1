@@ -15,8 +15,7 @@
   $package_sha256=''
   $package_url=''
 
-  $nodeMin = [version]'20.20'
-  $nodeLine = 24
+  $nodeLine = 26
 
   $ErrorActionPreference = 'Stop'
   # Windows PowerShell downloads very slowly while it shows progress.
@@ -129,7 +128,7 @@
     $ErrorActionPreference = 'Continue'
     try {
       $architecture, $version = & $Path -p "[process.arch,process.versions.node].join('\n')" 2>$null
-      $architecture -eq 'x64' -and [version]$version -ge $nodeMin
+      $architecture -eq 'x64' -and ([version]$version).Major -ge $nodeLine
     } catch {
       $false
     }
@@ -155,7 +154,7 @@
     if (![Environment]::Is64BitOperatingSystem) { throw 'quantd needs a 64-bit version of Windows.' }
     $mirror = if ($env:QUANTD_NODE_MIRROR) { $env:QUANTD_NODE_MIRROR } else { 'https://nodejs.org/dist' }
     $mirror = $mirror.TrimEnd('/')
-    Write-Host "This machine has no Node $nodeMin or newer for x64, so quantd gets its own."
+    Write-Host "This machine has no Node $nodeLine or newer for x64, so quantd gets its own."
     $checksums = Join-Path $temporary 'SHASUMS256.txt'
     try {
       $release = Save-Checksums $mirror $checksums
@@ -163,7 +162,7 @@
       throw "$($_.Exception.Message) Check the connection, or set QUANTD_NODE_MIRROR to a mirror of Node."
     }
     if ([IO.File]::ReadAllText($checksums) -notmatch '(?m)^([0-9a-f]{64})  (node-v[0-9.]+-win-x64)\.zip$') {
-      throw "$release lists no Node for win-x64. Install Node 22 or newer in another way, and try again."
+      throw "$release lists no Node for win-x64. Install Node $nodeLine or newer in another way, and try again."
     }
     $digest, $build = $Matches[1], $Matches[2]
     # A cached list of the latest release may name one that has just been replaced there.

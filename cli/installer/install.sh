@@ -10,7 +10,7 @@ package_name=''
 package_sha256=''
 package_url=''
 
-node_min=20.20
+node_line=26
 receipt_start='{"quantdReceipt":1}'
 
 usage() {
@@ -182,17 +182,14 @@ detect_platform() {
 
 is_supported_node() {
   found=$("$1" -p 'process.arch + " " + process.versions.node' 2>/dev/null </dev/null) &&
-    [ "${found% *}" = $architecture ] && ! is_older "${found#* }" $node_min
+    [ "${found% *}" = $architecture ] && ! is_older "${found#* }" $node_line
 }
 
-# Sets $node_line to the newest LTS line whose official build runs here.
-choose_node_line() {
-  node_line=24
-  advice="Install Node 22 or newer in another way, and try again."
+# Fails if Node's official build cannot run here.
+check_system() {
   if [ $system = darwin ]; then
     macos=$(sw_vers -productVersion)
-    ! is_older "$macos" 11 || fail "quantd needs macOS 11 or newer, and this is $macos."
-    ! is_older "$macos" 13.5 || node_line=22
+    ! is_older "$macos" 13.5 || fail "quantd needs macOS 13.5 or newer, and this is $macos."
   elif [ "$(getconf LONG_BIT 2>/dev/null)" = 32 ]; then
     fail "quantd needs a 64-bit system. This one has a 64-bit kernel, but 32-bit programs."
   elif glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null); then
@@ -219,12 +216,13 @@ download_checksums() {
 }
 
 download_node() {
-  choose_node_line
+  check_system
+  advice="Install Node $node_line or newer in another way, and try again."
   make_temporary_folder
   require_megabytes 300
   mirror=${QUANTD_NODE_MIRROR:-https://nodejs.org/dist}
   mirror=${mirror%/}
-  echo "This machine has no Node $node_min or newer for $architecture, so quantd gets its own."
+  echo "This machine has no Node $node_line or newer for $architecture, so quantd gets its own."
   download_checksums
   pattern="^[0-9a-f]{64}  node-v[0-9.]+-$system-$architecture\.tar\.gz\$"
   entry=$(grep -E "$pattern" "$temporary/SHASUMS256.txt") ||
@@ -245,8 +243,14 @@ download_node() {
   [ -x "$node" ] ||
     fail "the disk of $folder is mounted with noexec, which forbids running programs." \
       "Ask its administrator to allow that, or run quantd in Docker."
-  reason=$("$node" --version 2>&1 </dev/null) ||
-    fail "Node's official build does not run on this machine: $reason. $advice"
+  reason=$("$node" --version 2>&1 </dev/null) && return
+  case $reason in
+    *libatomic.so*)
+      fail "Node needs the library libatomic, which this system lacks." \
+        "Install it (sudo apt-get install libatomic1, or sudo dnf install libatomic), and try again."
+      ;;
+    *) fail "Node's official build does not run on this machine: $reason. $advice" ;;
+  esac
 }
 
 # Sets $node to the machine's Node, quantd's own, or a new download.

@@ -1,11 +1,11 @@
 /** Unpacks a package, and checks that it can run on this machine. */
 
 import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import { extract, list } from 'tar';
+import { entriesSync, extractSync } from 'tar';
 import { isOlder } from '../../proto/build.ts';
 import { reasonOf } from '../../proto/fault.ts';
 import { isWindows } from './layout.ts';
@@ -24,29 +24,18 @@ export interface Unpacked {
 export function listPackage(archive: Buffer, home: string): Entry[] {
   const entries: Entry[] = [{ kind: 'build', path: join(home, 'build', 'kernels') }];
   const folders = new Set([home]);
-  const parser = list({
-    sync: true,
-    onReadEntry: (entry) => {
-      const path = join(home, ...entry.path.split('/').slice(1));
-      const isFolder = entry.type === 'Directory';
-      for (let at = isFolder ? path : dirname(path); at.length > home.length; at = dirname(at))
-        folders.add(at);
-      if (isFolder) return;
-      const hash = createHash('sha256');
-      entry.on('data', (bytes) => hash.update(bytes));
-      entry.on('end', () => entries.push({ kind: 'file', path, sha256: hash.digest('hex') }));
-    },
-  });
-  parser.end(archive);
+  for (const entry of entriesSync(archive)) {
+    const path = join(home, ...entry.path.split('/').slice(1));
+    const isFolder = entry.type === 'Directory';
+    for (let at = isFolder ? path : dirname(path); at.length > home.length; at = dirname(at))
+      folders.add(at);
+    if (!isFolder) entries.push({ kind: 'file', path, sha256: hash('sha256', entry.bytes()) });
+  }
   return [...entries, ...[...folders].map((path): Entry => ({ kind: 'folder', path }))];
 }
 
 export function unpack(archive: Buffer, into: string): Unpacked {
-  const errors: unknown[] = [];
-  const unpacker = extract({ cwd: into, strip: 1, strict: true, sync: true, preserveOwner: false });
-  unpacker.on('error', (error) => errors.push(error));
-  unpacker.end(archive);
-  if (errors.length > 0) throw errors[0];
+  extractSync({ input: archive, cwd: into, strip: 1, strict: true, preserveOwner: false });
 
   const { version, engines } = JSON.parse(readFileSync(join(into, 'package.json'), 'utf8')) as {
     version: string;

@@ -70,7 +70,7 @@ async function check(script: string, area: Area, request: DoctorRequest): Promis
   const signal = AbortSignal.timeout(1000 * SECONDS_MAX);
   try {
     const [, killedBy] = await once(child, 'close', { signal });
-    // On Windows, Node 24 can crash while it exits.
+    // On Windows, Node can crash while it exits.
     if (hasFinished) return findings;
     why = killedBy ?? why;
   } catch (error) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { InspectReport, InspectValue } from '../../proto/reports/inspect.ts';
 import { renderInspect } from './inspect-view.ts';
@@ -88,7 +88,7 @@ const anyValue: fc.Arbitrary<InspectValue> = fc.oneof(
 
 // Goal: no file can move the cursor, recolour or turn the text around, or push a line past the
 // terminal's edge. Method: hostile texts in every place of a report.
-test('lines are printable and no longer than the terminal is wide', () => {
+test('lines are printable and no longer than the terminal is wide', async () => {
   const anyTensor = hostile.map((name) => ({
     name,
     type: 'F32',
@@ -96,7 +96,7 @@ test('lines are printable and no longer than the terminal is wide', () => {
     offset: 1,
     bytes: 8,
   }));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.record({ key: hostile, value: anyValue }), { maxLength: 5 }),
       fc.array(anyTensor, { maxLength: 5 }),

@@ -1,6 +1,6 @@
 /** Any GGUF: fast-check arbitraries of what layout.ts can write, and the bytes of a whole file. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   type BlockTypeName,
   blockTypeById,

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gguf as readWithHuggingFace } from '@huggingface/gguf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import { type GgufLayout, layoutGguf } from '../../daemon/core/gguf/layout.ts';
@@ -21,9 +21,9 @@ const directory = mkdtempSync(join(tmpdir(), 'quantd-gguf-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 /** The same requests in every run, so that a difference can be looked at. */
-const requests: readonly GgufRequest[] = fc
-  .sample(anyRequest, { numRuns: 150, seed: 7 })
-  .map((request) => ({ ...request, metadata: request.metadata.filter(isComparable) }));
+const requests: readonly GgufRequest[] = (
+  await fc.sample(anyRequest, { numRuns: 150, seed: 7 })
+).map((request) => ({ ...request, metadata: request.metadata.filter(isComparable) }));
 
 /** C sees a text only up to NUL. */
 function isComparable({ value }: KeyValue): boolean {
@@ -192,14 +192,14 @@ describe.runIf(available)("llama.cpp's reader", () => {
   });
 
   // The same over bytes that no one chose.
-  test('accepts every file with flipped bytes that quantd accepts', () => {
+  test('accepts every file with flipped bytes that quantd accepts', async () => {
     const small = smallGguf();
     const headerBytes = layoutGguf(smallRequest()).dataStart - 1;
     const anyFlip = fc.record({
       at: fc.integer({ min: 4, max: headerBytes }),
       to: fc.oneof(fc.constantFrom(0, 1, 2, 4, 8, 9, 0x7f, 0x80, 0xff), fc.nat(255)),
     });
-    const flips = fc.sample(fc.array(anyFlip, { minLength: 1, maxLength: 2 }), {
+    const flips = await fc.sample(fc.array(anyFlip, { minLength: 1, maxLength: 2 }), {
       numRuns: 1_500,
       seed: 11,
     });

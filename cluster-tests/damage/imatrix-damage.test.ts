@@ -10,7 +10,7 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { openImatrix } from '../../daemon/roles/inputs/open-imatrix.ts';
@@ -113,7 +113,7 @@ test.each([
       length: fc.oneof(fc.constant(bytes.length), fc.nat({ max: bytes.length })),
     });
     await fc.assert(
-      fc.asyncProperty(damage, async ({ changes, length }) => {
+      fc.property(damage, async ({ changes, length }) => {
         const damaged = bytes.slice(0, length);
         for (const { at, value } of changes) if (at < length) damaged[at] = value;
         const importance = await openDamaged(damaged);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   compareStatistics,
@@ -15,8 +15,8 @@ const numbers = fc.array(fc.double({ min: -100, max: 100, noNaN: true }), { minL
 
 // Goal: the distance means what its tolerance says. Method: scale the reference; nothing differs
 // from itself, and a factor of 1 + e is e away.
-test('relativeRms returns the relative error that was applied', () => {
-  fc.assert(
+test('relativeRms returns the relative error that was applied', async () => {
+  await fc.assert(
     fc.property(numbers, fc.double({ min: 1e-6, max: 1, noNaN: true }), (theirs, e) => {
       expect(relativeRms(theirs, theirs)).toBe(0);
       fc.pre(theirs.some((value) => Math.abs(value) > 1e-3));
@@ -27,8 +27,8 @@ test('relativeRms returns the relative error that was applied', () => {
 });
 
 // Goal: what is not a number is never within a tolerance. Method: put one anywhere.
-test('NaN exceeds every tolerance', () => {
-  fc.assert(
+test('NaN exceeds every tolerance', async () => {
+  await fc.assert(
     fc.property(numbers, fc.nat(), (theirs, place) => {
       const ours = theirs.with(place % theirs.length, Number.NaN);
       expect(relativeRms(ours, theirs) < 1e9).toBe(false);

@@ -179,7 +179,7 @@ function openArrayFile(path) {
     index,
     add(entry, values) {
       const bytes = new Uint8Array(values.buffer, values.byteOffset, values.byteLength);
-      for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at);
+      for (let at = 0; at < bytes.length;) at += writeSync(descriptor, bytes, at);
       index.push({ ...entry, type: values.constructor.name, offset, length: values.length });
       // Every array begins where an array of numbers of eight bytes may.
       const padding = -bytes.length & 7;

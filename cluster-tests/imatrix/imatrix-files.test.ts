@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { gguf } from '@huggingface/gguf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { imatrixPieces } from '../../daemon/core/importance/encode-imatrix.ts';
 import { writeFixed } from '../../daemon/core/importance/fixed-point.ts';
@@ -118,7 +118,7 @@ const anyFilters = fc.constantFrom(
 // does, and compare all that the plan and the headers are made from.
 test('an in-memory imatrix and its file give the same importance weights', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.nat(), anyFilters, async (seed, filters) => {
+    fc.property(fc.nat(), anyFilters, async (seed, filters) => {
       const matrix = drawMatrix(seed);
       const kernels = { sha256: async (bytes: Uint8Array) => sha256(bytes) };
       const at = { file: 'imatrix.gguf', given: 'd/imatrix.gguf', filters };

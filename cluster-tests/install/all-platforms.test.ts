@@ -11,7 +11,7 @@ import { basename, join } from 'node:path';
 import process from 'node:process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { packOwn } from '../../daemon/adapters/package/own-package.ts';
-import { fetchNode, supportedNodes } from '../../scripts/node-builds.mjs';
+import { fetchNode, supportedNode } from '../../scripts/node-builds.mjs';
 import { addonPath, root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeUser, type User } from '../support/install/installed.ts';
@@ -134,8 +134,7 @@ describe.skipIf(isLeftToSoak('the package for all platforms'))(
     });
 
     test("matches the checkout's output on emulated Arm", async () => {
-      const [version = ''] = supportedNodes;
-      user.give(fetchNode(version, 'linux-arm64'), 'node-arm64');
+      user.give(fetchNode(supportedNode, 'linux-arm64'), 'node-arm64');
       // The command starts its daemon by process.execPath, which must lead to the emulator too.
       const node = join(user.home, 'emulated-node');
       writeFileSync(`${node}.cjs`, `process.execPath = ${JSON.stringify(node)};`);

@@ -232,9 +232,8 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
       '32-bit programs': [{ mocks: { getconf: 'echo 32' } }, /32-bit programs/],
       'a 32-bit CPU': [{ mocks: { uname: uname('Linux', 'armv7l') } }, /64-bit.*armv7l/],
       FreeBSD: [{ mocks: { uname: uname('FreeBSD', 'amd64') } }, /not on FreeBSD/],
-      'macOS 10.15': [{ mocks: mac('10.15.7', false) }, /macOS 11 or newer/],
-      'macOS 13.4, which needs Node 22': [{ mocks: mac('13.4.1', false) }, /latest-v22\.x/],
-      Rosetta: [{ mocks: mac('15.1', true) }, /latest-v24\.x lists no Node for darwin-arm64/],
+      'macOS 13.4': [{ mocks: mac('13.4.1', false) }, /macOS 13\.5 or newer/],
+      Rosetta: [{ mocks: mac('15.1', true) }, /latest-v26\.x lists no Node for darwin-arm64/],
     };
 
     test.each(Object.entries(cases))('says what is wrong: %s', async (_, [equipment, message]) => {
@@ -243,12 +242,24 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
       expect(machine.list()).toEqual([]);
     });
 
+    test('names the package that has libatomic if Node lacks it', async () => {
+      const machine = await makeMachine({ hasNode: false });
+      const loaderError = 'error while loading shared libraries: libatomic.so.1';
+      const node = write(at('lacking-node'), `#!/bin/sh\necho ${loaderError} >&2; exit 127\n`);
+      addBuild(at('lacking'), MIRRORED_NODE, `linux-${process.arch}`, node);
+      const line = `QUANTD_NODE_MIRROR=${files.url}/lacking/ ${INSTALL}`;
+      expect(await machine.refuse(line)).toContain('apt-get install libatomic1');
+      expect(machine.list()).toEqual([]);
+    });
+
     test('refuses a Node with a wrong checksum, and one that does not run', async () => {
       const machine = await makeMachine({ hasNode: false });
-      const node = write(at('broken-node'), '#!/bin/sh\necho libatomic is missing >&2; exit 127\n');
+      const node = write(at('broken-node'), '#!/bin/sh\necho Illegal instruction >&2; exit 127\n');
       const archive = addBuild(at('broken'), MIRRORED_NODE, `linux-${process.arch}`, node);
       const line = `QUANTD_NODE_MIRROR=${files.url}/broken/ ${INSTALL}`;
-      expect(await machine.refuse(line)).toMatch(/does not run on this machine: libatomic/);
+      expect(await machine.refuse(line)).toMatch(
+        /does not run on this machine: Illegal instruction/,
+      );
       writeFileSync(archive, '\0', { flag: 'a' });
       expect(await machine.refuse(line)).toMatch(/node-v.* has the wrong checksum/);
       expect(machine.list()).toEqual([]);

@@ -13,7 +13,7 @@ import { mkdir, symlink } from 'node:fs/promises';
 import { delimiter, dirname, join } from 'node:path';
 import process from 'node:process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { fetchNode, fetchNpm, supportedNodes, supportedNpms } from '../../scripts/node-builds.mjs';
+import { fetchNode, fetchNpm, supportedNode, supportedNpms } from '../../scripts/node-builds.mjs';
 import { packagedAddon, root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeUser, type Started, type User } from '../support/install/installed.ts';
@@ -129,14 +129,11 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     expect(digestsOf(join(project, 'out'))).toEqual(reference);
   });
 
-  const supported = supportedNodes.map(
-    (node, index) => [node, supportedNpms[index] ?? ''] as const,
-  );
-  describe.each(sampleCases(supported, supported.slice(-1)))(
-    'with Node %s and npm %s',
-    (nodeVersion, npmVersion) => {
+  describe.each(sampleCases(supportedNpms, supportedNpms.slice(-1)))(
+    'with npm %s',
+    (npmVersion) => {
       const installs = async (tarball: string): Promise<void> => {
-        const user = await makeUser(fetchNode(nodeVersion), { npm: fetchNpm(npmVersion) });
+        const user = await makeUser(fetchNode(supportedNode), { npm: fetchNpm(npmVersion) });
         try {
           await must(install(user, tarball));
           await useAndUninstall(user);
@@ -149,12 +146,12 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
 
       soakTest('installs from a git URL', async () => {
         // Like people who build programs: with git, a compiler, and a cache of npm's.
-        const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
+        const home = join(scratch.path, `Zoë Müller ${npmVersion}`);
         const tools = join(home, 'tools');
         await mkdir(tools, { recursive: true });
         await shareCompiler(root, tools);
         await symlink(join(fetchNpm(npmVersion), 'bin/npm-cli.js'), join(tools, 'npm'));
-        const folders = [join(home, 'bin'), tools, dirname(fetchNode(nodeVersion))];
+        const folders = [join(home, 'bin'), tools, dirname(fetchNode(supportedNode))];
         const PATH = [...folders, process.env['PATH']].join(delimiter);
         const env = {
           ...process.env,
@@ -178,7 +175,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
   );
 
   soakTest(
-    'the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test',
+    'the kernels run on any system that Node 26 runs on, and those for Arm pass their self-test',
     () => {
       packWhole();
       for (const platform of ['linux-x64', 'linux-arm64']) {
@@ -188,11 +185,10 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
         const minors = [...needs.matchAll(/GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor));
         expect(Math.max(...minors)).toBeLessThanOrEqual(28);
       }
-      const [, node24 = ''] = supportedNodes;
       const arm = process.arch === 'arm64';
       const emulator = arm ? [] : ['qemu-aarch64', '-L', '/usr/aarch64-linux-gnu'];
       const [command = '', ...args] = [
-        ...[...emulator, fetchNode(node24, 'linux-arm64')],
+        ...[...emulator, fetchNode(supportedNode, 'linux-arm64')],
         ...[join(root, 'kernels/self-test.mjs'), packagedAddon('linux-arm64')],
       ];
       const { stdout, stderr } = spawnSync(command, args, { encoding: 'utf8' });

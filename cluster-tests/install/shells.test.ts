@@ -79,7 +79,7 @@ describe.skipIf(requireOrSkip('awkward homes', whyNoRoot()))('install.sh', () =>
     writeFileSync(node, '#!/bin/sh\necho "the mirrored Node ran"\n', { mode: 0o755 });
     addBuild(mirror, MIRRORED_NODE, `linux-${process.arch}`, node);
     rmSync(join(mirror, `v${MIRRORED_NODE}`));
-    renameSync(join(mirror, 'latest-v24.x'), join(mirror, `v${MIRRORED_NODE}`));
+    renameSync(join(mirror, 'latest-v26.x'), join(mirror, `v${MIRRORED_NODE}`));
     writeFileSync(
       join(mirror, 'index.tab'),
       `version\tdate\nv25.0.0\t2027\nv${MIRRORED_NODE}\t2026\nv24.0.0\t2025\n`,

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareGguf } from './compare-gguf.ts';
 import type { GgufEntry, GgufFile, GgufTensor } from './gguf-file.ts';
@@ -40,8 +40,8 @@ const changes: readonly [string, (file: GgufFile) => GgufFile, (file: GgufFile) 
   ],
   ['only the padding', (file) => file, () => 'between the tensors'],
 ];
-test.each(changes)('reports a difference in %s', (_, change, named) => {
-  fc.assert(
+test.each(changes)('reports a difference in %s', async (_, change, named) => {
+  await fc.assert(
     fc.property(anyFile, (ours) => {
       const theirs = { ...change(ours), bytes: Buffer.from('two') };
       expect(compareGguf({ ours, theirs }).join('\n')).toContain(named(ours));
@@ -49,8 +49,8 @@ test.each(changes)('reports a difference in %s', (_, change, named) => {
   );
 });
 
-test('reports no differences for identical files', () => {
-  fc.assert(
+test('reports no differences for identical files', async () => {
+  await fc.assert(
     fc.property(anyFile, (ours) => {
       expect(compareGguf({ ours, theirs: ours })).toEqual([]);
     }),

@@ -195,7 +195,7 @@ async function start(threads: number): Promise<Running> {
     env: { PATH: '/usr/bin:/bin', GGML_NO_BACKTRACE: '1' },
   });
   const waiting = new Map<number, PromiseWithResolvers<unknown>>();
-  const ready = withResolvers<void>();
+  const ready = Promise.withResolvers<void>();
 
   llama.on('message', (answer: Answer) => {
     if ('ready' in answer) return ready.resolve();
@@ -223,7 +223,7 @@ async function start(threads: number): Promise<Running> {
     stop: () => llama.disconnect(),
     ask(request) {
       const id = next++;
-      const asked = withResolvers<unknown>();
+      const asked = Promise.withResolvers<unknown>();
       waiting.set(id, asked);
       llama.send({ id, ...request }, (error) => error !== null && asked.reject(error));
       return asked.promise;
@@ -259,21 +259,4 @@ function openSpoken(): Spoken {
     },
     close: () => closeSync(descriptor),
   };
-}
-
-interface PromiseWithResolvers<T> {
-  readonly promise: Promise<T>;
-  readonly resolve: (value: T) => void;
-  readonly reject: (reason: Error) => void;
-}
-
-/** `Promise.withResolvers`, which Node 20 does not have yet. */
-function withResolvers<T>(): PromiseWithResolvers<T> {
-  let resolve: (value: T) => void = () => {};
-  let reject: (reason: Error) => void = () => {};
-  const promise = new Promise<T>((yes, no) => {
-    resolve = yes;
-    reject = no;
-  });
-  return { promise, resolve, reject };
 }

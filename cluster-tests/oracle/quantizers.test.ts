@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, describe, expect, test } from 'vitest';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import type { Kernels } from '../../daemon/ports/index.ts';
@@ -173,7 +173,7 @@ test.each([false, true])('any cut on any number of threads, importance %s', asyn
     { minLength: 1, maxLength: Math.min(6, types.length) },
   );
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       anyBoundaries,
       anyTypes,
       fc.constantFrom(...producers),
@@ -217,7 +217,7 @@ test('a source that is not finite is reported at its first row and column', asyn
   const spots = fc.array(fc.nat(rows * columns - 1), { minLength: 1, maxLength: 2 });
   const elements = fc.constantFrom('F32', 'F16', 'BF16');
   await fc.assert(
-    fc.asyncProperty(elements, spots, fc.nat(3), async (element, at, which) => {
+    fc.property(elements, spots, fc.nat(3), async (element, at, which) => {
       const elementBytes = element === 'F32' ? 4 : 2;
       const source = new Uint8Array(rows * columns * elementBytes);
       const view = new DataView(source.buffer);
@@ -250,7 +250,7 @@ test('an overflow is reported at its row, the start of its block and its target'
   const types = ['BF16', 'Q8_0', 'Q6_K', 'F16'].map((name) => find(name));
   const spot = fc.nat(rows * columns - 1);
   await fc.assert(
-    fc.asyncProperty(spot, fc.shuffledSubarray(types, { minLength: 1 }), async (at, wanted) => {
+    fc.property(spot, fc.shuffledSubarray(types, { minLength: 1 }), async (at, wanted) => {
       const values = new Float32Array(rows * columns);
       const random = new Random(at);
       for (let i = 0; i < values.length; i++) values[i] = random.uniform();

@@ -12,8 +12,7 @@ import type { ModelShape } from '../../daemon/core/models/family.ts';
 const ALIGNMENT_BYTES = 32;
 const valueTypes = { u32: 4, f32: 6, string: 8 } as const;
 type Value =
-  | readonly [type: 'u32' | 'f32', value: number]
-  | readonly [type: 'string', value: string];
+  readonly [type: 'u32' | 'f32', value: number] | readonly [type: 'string', value: string];
 
 /** All tensors are written as F32, their elements a smooth micro-batch. */
 export function modelFile(shape: ModelShape, tensors: readonly RecipeTensor[]): Uint8Array {

@@ -4,7 +4,7 @@
  *   fast-check ──▶ anyRequest ──▶ TypeRequest   (for type-rules.test.ts)
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type BlockTypeName, blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import type { RecipeTensor } from '../../daemon/core/models/categories.ts';
 import type { ModelShape } from '../../daemon/core/models/family.ts';

@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gguf } from '@huggingface/gguf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import * as z from 'zod';
 import {
@@ -77,8 +77,8 @@ function compare(requests: readonly TypeRequest[]): { assignments: number; refus
 }
 
 describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () => {
-  test('agree on random requests', { tags: 'long' }, () => {
-    const requests = fc.sample(anyRequest, { numRuns: sampleCount(1000, 200), seed });
+  test('agree on random requests', { tags: 'long' }, async () => {
+    const requests = await fc.sample(anyRequest, { numRuns: sampleCount(1000, 200), seed });
     const { assignments, refused } = compare(requests);
     console.log(`seed ${seed}: ${assignments} assignments, ${refused} requests refused`);
     expect(assignments).toBeGreaterThan(200 * requests.length);

@@ -269,10 +269,13 @@ describe.skipIf(programs === undefined)('under Wine', () => {
 
     wine.killPrograms();
     // A newer release appears on the mirror, with a checksum that is not its own.
-    const release = join(wine.mirror, 'latest-v24.x');
-    mkdirSync(join(wine.mirror, 'v24.1.0'));
-    writeFileSync(join(wine.mirror, 'v24.1.0', 'node-v24.1.0-win-x64.zip'), 'damaged');
-    writeFileSync(join(release, 'SHASUMS256.txt'), `${'0'.repeat(64)}  node-v24.1.0-win-x64.zip\n`);
+    const release = join(wine.mirror, 'latest-v26.x');
+    mkdirSync(join(wine.mirror, 'v26.99.0'));
+    writeFileSync(join(wine.mirror, 'v26.99.0', 'node-v26.99.0-win-x64.zip'), 'damaged');
+    writeFileSync(
+      join(release, 'SHASUMS256.txt'),
+      `${'0'.repeat(64)}  node-v26.99.0-win-x64.zip\n`,
+    );
     const uninstall = `& "$PSHOME\\pwsh" -NoProfile -File "$env:LOCALAPPDATA\\Programs\\quantd\\install.ps1" -Uninstall`;
     const last = await wine.paste(`${uninstall}; & ${install}; ${SHOW_PATH}`, 'Bypass').finish();
     expect(last).toMatch(/Uninstalled quantd.*win-x64.zip has the wrong checksum/s);

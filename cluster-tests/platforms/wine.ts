@@ -1,15 +1,17 @@
 /** A Windows PC in a new Wine prefix, with PowerShell 7 but without Node, and a mirror from which it can get one. */
 
 import { execFile, spawnSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join, win32 } from 'node:path';
 import { promisify } from 'node:util';
 import { posixWord } from '../../proto/encoding/escape.ts';
+import { fetchNode } from '../../scripts/node-builds.mjs';
 import { root } from '../support/built.ts';
 import { provideProgram } from '../support/install/conda.ts';
 import { addBuild, serveFolder } from '../support/install/node-mirror.ts';
 import { Terminal } from '../support/install/terminal.ts';
+import { provideFolder } from '../support/install/test-package.ts';
 import { whyFails } from '../support/privileges.ts';
 import { type Installation, Machine } from './machine.ts';
 import { provideTrimmedLibrary } from './zig-runtime.ts';
@@ -18,7 +20,7 @@ import { provideTrimmedLibrary } from './zig-runtime.ts';
 const NO_KEEP_ALIVE =
   "require('node:net').Socket.prototype.setKeepAlive = function () { return this; };";
 
-export const WINDOWS_NODE = '22.22.2';
+export const WINDOWS_NODE = '26.15.0';
 // Wine names the profile after the Linux user, so the program gets an awkward folder of its own.
 const LOCAL_APP_DATA = 'C:\\Zoë [Müller]';
 const FOR_WINDOWS = ['--platform=win-64', '--no-deps'];
@@ -58,9 +60,21 @@ export function provideWindowsPrograms(): WindowsPrograms | undefined {
     console.warn(`Wine: left out, ${reason}`);
     return undefined;
   }
-  const node = provideProgram(`nodejs=${WINDOWS_NODE}`, 'node.exe', ...FOR_WINDOWS);
   const powerShell = provideProgram('powershell=7.5.4', 'powershell/pwsh.exe', ...FOR_WINDOWS);
-  return node === undefined || powerShell === undefined ? undefined : { node, powerShell };
+  return powerShell === undefined ? undefined : { node: provideNode(), powerShell };
+}
+
+/**
+ * Wine 8 has VirtualAlloc2, but not its placeholders, so V8 crashes at start. This copy of Node looks the
+ * function up under a wrong name, and V8 then does without it, as on an early Windows 10.
+ */
+function provideNode(): string {
+  const folder = provideFolder(join(root, 'build', 'nodes', `wine-${WINDOWS_NODE}`), (into) => {
+    const program = readFileSync(fetchNode(WINDOWS_NODE, 'win32-x64'));
+    program.write('VirtualAlloc_', program.indexOf('VirtualAlloc2\0'));
+    writeFileSync(join(into, 'node.exe'), program);
+  });
+  return join(folder, 'node.exe');
 }
 
 /** @param runtime which copy of zig's library it links with */
@@ -76,8 +90,7 @@ export async function startWine(programs: WindowsPrograms, prefix: string): Prom
   const drive = join(prefix, 'drive_c');
   const downloads = join(drive, 'downloads');
   const mirrorFolder = join(prefix, 'mirror');
-  // The script asks for Node 24. The mirror has the build that these tests have pinned under that name.
-  addBuild(mirrorFolder, '24.0.0', 'win-x64', programs.node);
+  addBuild(mirrorFolder, WINDOWS_NODE, 'win-x64', programs.node);
   const mirror = await serveFolder(mirrorFolder);
   const certificates = process.env['NODE_EXTRA_CA_CERTS'];
   const environment = {

@@ -145,7 +145,7 @@ const imports = typescript
 /** The imports that lead in a circle, where `placeOf` says which files count as one. */
 function circles(placeOf: (file: string) => string): string[] {
   let left = imports.filter(({ from, to }) => placeOf(from) !== placeOf(to));
-  for (let count = -1; count !== left.length; ) {
+  for (let count = -1; count !== left.length;) {
     count = left.length;
     const importing = new Set(left.map(({ from }) => placeOf(from)));
     const imported = new Set(left.map(({ to }) => placeOf(to)));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { fma, fromBits, toBits } from './binary32.ts';
 
@@ -52,8 +52,8 @@ const anySmall = fc
 const anyOperand = fc.oneof(anyBits, anyNear, anySmall);
 
 // Goal: one rounding, also among subnormal numbers and at the halves. Method: integers.
-test('fma is the nearest binary32 number to a·b + c', () => {
-  fc.assert(
+test('fma is the nearest binary32 number to a·b + c', async () => {
+  await fc.assert(
     fc.property(anyOperand, anyOperand, anyOperand, (a, b, c) => {
       expect(fma(a, b, c)).toBe(exactFma(a, b, c));
     }),
@@ -63,9 +63,9 @@ test('fma is the nearest binary32 number to a·b + c', () => {
 
 // Goal: cases in which binary64 alone goes wrong are among those tried. Method: c is what a·b
 // nearly cancels, or a last bit far below.
-test('fma is correct where double rounding is not', () => {
+test('fma is correct where double rounding is not', async () => {
   let different = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyNear, anyNear, fc.integer({ min: -90, max: -20 }), (a, b, shift) => {
       for (const c of [-Math.fround(a * b), Math.fround(2 ** shift), -Math.fround(2 ** shift)]) {
         if (Math.fround(a * b + c) !== fma(a, b, c)) different++;

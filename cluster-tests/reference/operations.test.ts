@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fma } from './binary32.ts';
 import { inRuns } from './interpreter.ts';
@@ -59,8 +59,8 @@ function nearest(value: bigint): number {
 }
 
 // Goal: one rounding. Method: integers of any size, rounded once.
-test('fma rounds only once', () => {
-  fc.assert(
+test('fma rounds only once', async () => {
+  await fc.assert(
     fc.property(anyNumber, anyNumber, anyNumber, (a, b, c) => {
       const exact = whole(a) * whole(b) + (whole(c) << LEAST_BITS);
       const expected = exact === 0n ? 0 : nearest(exact);
@@ -81,8 +81,8 @@ test('fma rounds only once', () => {
 // last places.
 describe('approximations stay close to the exact functions', () => {
   const anyX = fc.float({ min: -80, max: 80, noNaN: true });
-  test('exp', () => {
-    fc.assert(
+  test('exp', async () => {
+    await fc.assert(
       fc.property(anyX, (x) => {
         expect(Math.abs(exp(x) / Math.exp(x) - 1)).toBeLessThan(2 ** -21);
       }),
@@ -91,8 +91,8 @@ describe('approximations stay close to the exact functions', () => {
     expect(exp(100)).toBe(exp(88));
   });
 
-  test('gates', () => {
-    fc.assert(
+  test('gates', async () => {
+    await fc.assert(
       fc.property(fc.float({ min: -9, max: 9, noNaN: true }), (x) => {
         const inner = Math.sqrt(2 / Math.PI) * (x + 0.044715 * x ** 3);
         const exactGelu = 0.5 * x * (1 + Math.tanh(inner));
@@ -116,8 +116,8 @@ describe('approximations stay close to the exact functions', () => {
     }
   });
 
-  test('soft-capping and summing a row of logits', () => {
-    fc.assert(
+  test('soft-capping and summing a row of logits', async () => {
+    await fc.assert(
       fc.property(fc.array(anyX, { minLength: 1, maxLength: 700 }), (values) => {
         const logits = Float32Array.from(values, (z) => softcap(z, 30));
         values.forEach((z, place) => {

@@ -20,6 +20,7 @@ import {
 } from './binary32.ts';
 
 /** §1, of two. */
+// biome-ignore lint/complexity/useMathMinMax: Math.max treats NaN and -0 differently.
 const larger = (a: number, b: number): number => (a > b ? a : b);
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
@@ -51,7 +52,7 @@ export const largest = (values: ArrayLike<number>): number =>
 /** §2. */
 export function exp(value: number): number {
   if (value < -87) return 0;
-  const x = value > 88 ? 88 : value;
+  const x = Math.min(value, 88);
   const n = subtract(fma(x, round(Math.LOG2E), 12582912), 12582912);
   let r = fma(n, -round(0.693145752), x);
   r = fma(n, -round(1.42860677e-6), r);
@@ -132,6 +133,7 @@ export function norm(
 /** §5, one run of numbers. */
 export function clip(x: Float32Array, limit: number): Float32Array {
   const factor = divide(limit, add(squareRoot(dot(x, x)), round(1e-6)));
+  // biome-ignore lint/complexity/useMathMinMax: a NaN factor must give 1, as in the kernels.
   return x.map((value) => multiply(value, factor < 1 ? factor : 1));
 }
 

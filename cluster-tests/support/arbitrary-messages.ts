@@ -1,6 +1,6 @@
 /** Any message: generators of everything that peers may say, from the tables of peer.proto. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { hex } from '../../proto/encoding/bytes.ts';
 import { type FieldTable, tableOf } from '../../proto/peer/peer-codec.ts';
 import type { BlobName, Lease, PeerMessage } from '../../proto/peer/peer-messages.ts';

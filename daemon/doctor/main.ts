@@ -5,7 +5,6 @@
  *   the area as argument, DoctorRequest on standard input ──▶ a line of JSON for each Finding
  */
 
-import '../polyfill.ts';
 import { json } from 'node:stream/consumers';
 import { reasonOf } from '../../proto/fault.ts';
 import {

@@ -13,7 +13,7 @@ export async function inTurns<Result>(
   steps: Generator<void, Result>,
   clock: Timers,
 ): Promise<Result> {
-  for (let sinceMs = clock.now(); ; ) {
+  for (let sinceMs = clock.now(); ;) {
     const { done, value } = steps.next();
     if (done) return value;
     if (clock.now() - sinceMs < TURN_MS) continue;

@@ -4,7 +4,7 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { runInTurn } from './run-in-turn.ts';
 
@@ -21,7 +21,7 @@ test('items start in order and within the bounds, and the first error waits for 
     fc.record({ load: turns, run: turns, fails: fc.option(step, { freq: 2 }) }),
   );
   await fc.assert(
-    fc.asyncProperty(items, bound, bound, async (all, loadedMax, runningMax) => {
+    fc.property(items, bound, bound, async (all, loadedMax, runningMax) => {
       const [loaded, running] = [new Set<number>(), new Set<number>()];
       const peaks = { loaded: 0, running: 0 };
       const started: number[] = [];

@@ -256,7 +256,8 @@ struct BlockLanes {
     size_t at_row = first * kElements / columns;
     for (int l = 0; l < W; ++l) {
       const size_t block = first + static_cast<size_t>(l);
-      if (block < blocks) {
+      // The first lane always has a block, which the compiler cannot tell.
+      if (l == 0 || block < blocks) {
         values[l] = all + block * kElements;
         importance[l] = weights == nullptr ? nullptr : weights + column;
         into[l] = out + block * kBytes;

@@ -2,7 +2,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { HOSTILE, tokensOf } from '../../cluster-tests/support/hostile-text.ts';
@@ -44,8 +44,8 @@ test('text escaped for a terminal has only printable characters', () => {
   expect(printableLines('a\u001b\n  at b')).toBe('a\\u{1b}\n  at b');
 });
 
-test('an escaped log line is printable and round-trips through JSON.parse', () => {
-  fc.assert(
+test('an escaped log line is printable and round-trips through JSON.parse', async () => {
+  await fc.assert(
     fc.property(texts, (text) => {
       const line = jsonLine({ text });
       expect(line.slice(0, -1)).not.toMatch(unprintable);
@@ -55,8 +55,8 @@ test('an escaped log line is printable and round-trips through JSON.parse', () =
   );
 });
 
-test('text escaped for YAML stays on one line and round-trips', () => {
-  fc.assert(
+test('text escaped for YAML stays on one line and round-trips', async () => {
+  await fc.assert(
     fc.property(texts, (text) => {
       const written = yamlText(text);
       expect(written).not.toMatch(unprintable);
@@ -71,8 +71,8 @@ test('text escaped for YAML stays on one line and round-trips', () => {
 
 const shells = ['/bin/sh', '/bin/bash', '/bin/zsh'].filter((shell) => existsSync(shell));
 
-test.each(shells)('%s reads each quoted argument as the original text', (shell) => {
-  const words = [...HOSTILE, ...fc.sample(random, { numRuns: 300 })].map(argument);
+test.each(shells)('%s reads each quoted argument as the original text', async (shell) => {
+  const words = [...HOSTILE, ...(await fc.sample(random, { numRuns: 300 }))].map(argument);
   const line = `printf '%s\\0' ${words.map(shellWord).join(' ')}`;
   const { stdout, stderr } = spawnSync(shell, ['-c', line], { encoding: 'utf8' });
   expect(stderr).toBe('');
@@ -81,8 +81,8 @@ test.each(shells)('%s reads each quoted argument as the original text', (shell) 
   expect(words.map((word) => shellWord(word.trimEnd())).join('')).not.toMatch(unprintable);
 });
 
-test('text escaped for Markdown renders literally', () => {
-  fc.assert(
+test('text escaped for Markdown renders literally', async () => {
+  await fc.assert(
     fc.property(texts, (text) => {
       const shown = printable(text.trim().replace(/\s+/g, ' '));
       const line = tokensOf(`${markdownText(text)}, as the original`);
@@ -99,8 +99,8 @@ test('text escaped for Markdown renders literally', () => {
   );
 });
 
-test('text cannot break out of Markdown code', () => {
-  fc.assert(
+test('text cannot break out of Markdown code', async () => {
+  await fc.assert(
     fc.property(texts, (text) => {
       const block = tokensOf(codeBlock('sh', [`quantd ${printable(text)}`, 'end']));
       expect(block).toHaveLength(1);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
   anyBlob,
@@ -51,8 +51,8 @@ const result = (number: number, body: number[]): number[] =>
   field(3, field(2, field(number, body)));
 
 describe('encoding and decoding', () => {
-  test('round-trips every message', () => {
-    fc.assert(
+  test('round-trips every message', async () => {
+    await fc.assert(
       fc.property(anyMessage, (message) => {
         expect(decodePeerMessage(encodePeerMessage(message))).toEqual(message);
       }),
@@ -60,8 +60,8 @@ describe('encoding and decoding', () => {
     );
   });
 
-  test('round-trips every block request and both kinds of reply', () => {
-    fc.assert(
+  test('round-trips every block request and both kinds of reply', async () => {
+    await fc.assert(
       fc.property(anyBlob, fc.option(anyDigest), fc.maxSafeNat(), (blob, reported, place) => {
         const bytes = Math.min(FRAGMENT_BYTES, blob.bytes);
         const isDigestKnown = reported === null;
@@ -85,8 +85,8 @@ describe('encoding and decoding', () => {
 });
 
 describe('decoding gives a message or a fault', () => {
-  test('for arbitrary bytes', () => {
-    fc.assert(
+  test('for arbitrary bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (frame) => {
         refused(() => decodePeerMessage(frame));
         refused(() => decodeBlockRequest(frame));
@@ -96,12 +96,12 @@ describe('decoding gives a message or a fault', () => {
     );
   });
 
-  test('for a message with changed, inserted or truncated bytes', () => {
+  test('for a message with changed, inserted or truncated bytes', async () => {
     const edits = fc.array(
       fc.record({ at: fc.nat(), drop: fc.nat(3), put: fc.uint8Array({ maxLength: 3 }) }),
       { minLength: 1, maxLength: 4 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(anyMessage, edits, (message, changes) => {
         const frame = [...encodePeerMessage(message)];
         for (const { at, drop, put } of changes) {
@@ -121,8 +121,8 @@ describe('decoding gives a message or a fault', () => {
     );
   });
 
-  test('for every prefix of a lease', () => {
-    const [lease] = fc.sample(anyLease, { numRuns: 1, seed: 7 });
+  test('for every prefix of a lease', async () => {
+    const [lease] = await fc.sample(anyLease, { numRuns: 1, seed: 7 });
     if (lease === undefined) throw new Error('fast-check gave no lease');
     const frame = encodeCall(lease);
     for (let length = 0; length < frame.length; length++) {

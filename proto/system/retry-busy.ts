@@ -11,7 +11,7 @@ export async function retryWhileBusy<Result>(
   busyCodes: readonly string[],
   action: () => Promise<Result>,
 ): Promise<Result> {
-  for (let waitedMs = 0; ; ) {
+  for (let waitedMs = 0; ;) {
     try {
       return await action();
     } catch (error) {

@@ -86,7 +86,7 @@ export async function emulateCores(command, cores) {
   /** @type {Sample[]} */
   const samples = [];
   const states = new ThreadStates();
-  for (let used = 0; child.exitCode === null && child.signalCode === null; ) {
+  for (let used = 0; child.exitCode === null && child.signalCode === null;) {
     const { least, most, perStageSecond } = INTERVAL_MS;
     const intervalMs = Math.min(
       most,

@@ -14,7 +14,7 @@ const NODE_SYMBOLS = new Set([
   'uv_get_osfhandle',
   'uv_translate_sys_error',
 ]);
-// Node 22 needs the same.
+// Node 26 needs the same.
 const GLIBC_MINOR_MAX = 28;
 
 /** @param {string} tool @param {string[]} args */

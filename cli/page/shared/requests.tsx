@@ -8,10 +8,7 @@ import type { Failure } from './sentences.ts';
 
 /** A line of a command's `--json`. */
 export type Line =
-  | RunEvent
-  | ResolvedModel
-  | ResolvedFolder
-  | ({ readonly type: 'choice' } & CompleteChoice);
+  RunEvent | ResolvedModel | ResolvedFolder | ({ readonly type: 'choice' } & CompleteChoice);
 
 type Answer<Value> =
   | { readonly value: Value; readonly fault?: undefined }

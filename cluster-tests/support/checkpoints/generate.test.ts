@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { writeCheckpoint, writeSparseCheckpoint } from './generate.ts';
 import { encodeWeights } from './safetensors.ts';
@@ -96,7 +96,7 @@ test('a sparse checkpoint has the requested size but uses no disk space', async 
 test.each([
   ['BF16', 8, 127],
   ['F16', 5, 15],
-] as const)('%s rounds to the nearest value', (dtype, exponentBits, bias) => {
+] as const)('%s rounds to the nearest value', async (dtype, exponentBits, bias) => {
   const decode = (code: number): number => {
     const mantissaBits = 15 - exponentBits;
     const exponent = (code & 0x7fff) >> mantissaBits;
@@ -106,7 +106,7 @@ test.each([
     return code & 0x8000 ? -size : size;
   };
   const anyWeight = fc.float({ min: -1000, max: 1000, noNaN: true });
-  fc.assert(
+  await fc.assert(
     fc.property(anyWeight, (weight) => {
       const [low = 0, high = 0] = encodeWeights(Float32Array.of(weight), dtype);
       const code = low | (high << 8);

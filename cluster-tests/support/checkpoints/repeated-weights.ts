@@ -55,7 +55,7 @@ export class RepeatedWeights {
     const run = this.#run(tensor);
     const itemBytes = run.length / RUN_NUMBERS;
     let at = this.#random.below(RUN_NUMBERS) * itemBytes;
-    for (let done = 0; done < bytes; ) {
+    for (let done = 0; done < bytes;) {
       const part = run.subarray(at, at + bytes - done);
       yield { offset: first + done, bytes: part };
       done += part.length;

@@ -1,4 +1,4 @@
-/** Machines with a minimal Debian that has curl, but no Node, npm or compiler. They need root. */
+/** Machines with a minimal Debian that has curl and libatomic, but no Node, npm or compiler. They need root. */
 
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, chownSync, mkdirSync } from 'node:fs';
@@ -14,8 +14,13 @@ export const whyNoDebianRoot = (): string | undefined =>
 
 /** It is kept outside the checkout, where Biome would follow its links into /proc. */
 function provideRoot(): string {
-  return provideFolder(join(cache, 'debian-bookworm'), (into) => {
-    execFileSync('debootstrap', ['--variant=minbase', '--include=curl', 'bookworm', into]);
+  return provideFolder(join(cache, 'debian-12'), (into) => {
+    execFileSync('debootstrap', [
+      '--variant=minbase',
+      '--include=curl,libatomic1',
+      'bookworm',
+      into,
+    ]);
     appendFileSync(join(into, 'etc/passwd'), `user:x:${USER}:${USER}::/srv:/bin/bash\n`);
   });
 }

@@ -5,11 +5,11 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { fetchNode, supportedNodes } from '../../../scripts/node-builds.mjs';
+import { fetchNode, supportedNode } from '../../../scripts/node-builds.mjs';
 import { root } from '../built.ts';
 import { provideFolder } from './test-package.ts';
 
-export const MIRRORED_NODE: string = supportedNodes.at(-1) ?? '';
+export const MIRRORED_NODE: string = supportedNode;
 
 export const sha256Of = (file: string): string =>
   createHash('sha256').update(readFileSync(file)).digest('hex');

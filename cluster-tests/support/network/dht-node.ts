@@ -6,7 +6,6 @@
  * It stops what it has opened and never calls exit: a process that does not end has left something open.
  */
 
-import '../../../daemon/polyfill.ts';
 import process from 'node:process';
 import { Internet } from '../../../daemon/adapters/wan/internet.ts';
 import {

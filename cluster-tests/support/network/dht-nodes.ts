@@ -41,7 +41,7 @@ async function bundleNode(scratch: string): Promise<string> {
   await build({
     entryPoints: [join(root, 'cluster-tests/support/network/dht-node.ts')],
     outfile: program,
-    ...{ bundle: true, platform: 'node', target: 'node20', format: 'esm', logLevel: 'warning' },
+    ...{ bundle: true, platform: 'node', target: 'node26', format: 'esm', logLevel: 'warning' },
     external: ['hyperdht', 'hyperswarm'],
     banner: {
       js: "import { createRequire as quantdRequire } from 'node:module'; const require = quantdRequire(import.meta.url);",

@@ -12,7 +12,7 @@ import { type Random, seededRandom } from '../checkpoints/random.ts';
 export function mixedTexts(seed: number, bytes: number, specials: readonly string[]): string[] {
   const random = seededRandom(seed);
   const texts: string[] = [];
-  for (let written = 0; written < bytes; ) {
+  for (let written = 0; written < bytes;) {
     const text = mixedText(random, specials);
     texts.push(text);
     written += Buffer.byteLength(text);

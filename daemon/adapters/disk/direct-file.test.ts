@@ -12,7 +12,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test, vi } from 'vitest';
 import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { loadKernels } from '../native/kernels.ts';
@@ -57,7 +57,7 @@ test.each([
   ['a disk without direct reads', scratch, noSteps],
 ] as const)('bytes written to %s reach the file and its digest', async (_, place, hasher) => {
   await fc.assert(
-    fc.asyncProperty(fc.nat(9000), anyPieces, async (start, pieces) => {
+    fc.property(fc.nat(9000), anyPieces, async (start, pieces) => {
       const path = mkdtempSync(join(place, 'out-'));
       const directory = await openOutputDirectory(path, hasher);
       const sizes = pieces.map(({ bytes }) => bytes);

@@ -123,7 +123,7 @@ export class DirectFile {
   async #copy(from: number, content: Uint8Array): Promise<number> {
     const buffer = takeBuffer(this.#memory);
     try {
-      for (let done = 0; ; ) {
+      for (let done = 0; ;) {
         const step = content.subarray(done, done + BUFFER_BYTES);
         buffer.set(step);
         const written = await this.#put(from + done, buffer.subarray(0, step.length));
@@ -155,7 +155,7 @@ export class DirectFile {
 
   /** @returns the bytes written, in whole blocks; fewer than given only after a refusal */
   async #put(offset: number, blocks: Uint8Array): Promise<number> {
-    for (let done = 0; ; ) {
+    for (let done = 0; ;) {
       if (this.#handle === undefined || done === blocks.length) return done;
       let written = 0;
       try {

@@ -78,7 +78,7 @@ async function* readSteps(
   };
   let reading = read(offset);
   try {
-    for (let at = offset; ; ) {
+    for (let at = offset; ;) {
       const bytes = await reading;
       at += bytes?.length ?? 0;
       if (bytes?.length === 0 && at < end) throw endsEarly();

@@ -50,7 +50,7 @@ export async function readAll(path: string): Promise<Uint8Array> {
 /** Appends the parts in large steps. */
 export async function writeAll(file: FileHandle, parts: readonly Uint8Array[]): Promise<void> {
   for (const part of parts) {
-    for (let done = 0; done < part.length; ) {
+    for (let done = 0; done < part.length;) {
       const { bytesWritten } = await file.write(
         part,
         done,

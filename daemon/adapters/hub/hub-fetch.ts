@@ -119,7 +119,7 @@ export function createFragmentSink(
   let start = range.offset;
   let filled = 0;
   return async (part) => {
-    for (let taken = 0; taken < part.length; ) {
+    for (let taken = 0; taken < part.length;) {
       const fragmentBytes = Math.min(FRAGMENT_BYTES, end - start);
       const piece = part.subarray(taken, taken + fragmentBytes - filled);
       buffer.set(piece, filled);

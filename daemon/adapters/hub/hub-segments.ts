@@ -174,7 +174,7 @@ export class HubSegments {
     signal: AbortSignal,
   ): Promise<void> {
     const end = offset + bytes;
-    for (let at = offset; at < end; ) {
+    for (let at = offset; at < end;) {
       const hole = missing.find((each) => each.offset + each.bytes > at);
       if (hole !== undefined && hole.offset <= at) {
         const range = { offset: at, bytes: Math.min(end, hole.offset + hole.bytes) - at };

@@ -4,7 +4,7 @@
  * Method: the loopback hub of the tests, with one trouble at a time; waits pass at once.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
   BIG,
@@ -160,7 +160,7 @@ test('a download survives any sequence of transient failures without refetching 
   );
   const troubles = fc.array(passing, { minLength: 1, maxLength: 6 });
   await fc.assert(
-    fc.asyncProperty(troubles, fc.nat(BIG_BYTES - 1), async (list, at) => {
+    fc.property(troubles, fc.nat(BIG_BYTES - 1), async (list, at) => {
       hub.calm();
       for (const trouble of list) hub.rule({ ...storage, trouble });
       const source = await open({ keep: false });

@@ -105,7 +105,7 @@ export class PartFile {
   async write(fragment: number, bytes: Uint8Array): Promise<void> {
     await stored(this.#file.file, async () => {
       // A disk that fills up takes a part of the bytes, and only the next write fails.
-      for (let done = 0; done < bytes.length; ) {
+      for (let done = 0; done < bytes.length;) {
         const offset = fragment * FRAGMENT_BYTES + done;
         done += (await this.#data.write(bytes, done, bytes.length - done, offset)).bytesWritten;
       }

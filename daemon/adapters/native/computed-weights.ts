@@ -113,7 +113,7 @@ const THREADS_MAX = 16;
 const writeSome = promisify(write);
 
 async function writeFully(descriptor: number, bytes: Uint8Array, offset: number): Promise<void> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     at += (await writeSome(descriptor, bytes, at, bytes.length - at, offset + at)).bytesWritten;
   }
 }

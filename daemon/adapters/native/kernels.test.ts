@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
 import { printLeftOut } from '../../../cluster-tests/oracle/left-out-sets.ts';
 import { addonPath } from '../../../cluster-tests/support/built.ts';
@@ -223,7 +223,7 @@ test('rejects a job whose getter detaches a buffer or throws', async () => {
 test('SHA-256 of buffers and files matches node:crypto', async () => {
   const file = join(directory, 'file');
   await fc.assert(
-    fc.asyncProperty(fc.nat(200_000), fc.nat(63), fc.nat(255), async (size, offset, byte) => {
+    fc.property(fc.nat(200_000), fc.nat(63), fc.nat(255), async (size, offset, byte) => {
       const bytes = new Uint8Array(offset + size).map((_, i) => (i * 7 + byte + (i >> 8)) & 255);
       const message = bytes.subarray(offset);
       const expected = createHash('sha256').update(message).digest();
@@ -247,7 +247,7 @@ test('SHA-256 of each piece and of the whole matches node:crypto', async () => {
   const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
   const anySizes = fc.array(fc.nat(3000), { maxLength: 9 });
   await fc.assert(
-    fc.asyncProperty(fc.nat(300), fc.array(anySizes, { maxLength: 4 }), async (start, calls) => {
+    fc.property(fc.nat(300), fc.array(anySizes, { maxLength: 4 }), async (start, calls) => {
       const sizes = calls.flat();
       const length = start + sizes.reduce((sum, size) => sum + size, 0);
       const bytes = new Uint8Array(length).map((_, i) => (i * i) >> 4);
@@ -334,7 +334,7 @@ test('hashing in steps of any length gives the right digest and checksum for eac
   };
   const anyReadings = fc.array(anyReading, { minLength: 1, maxLength: 6 });
   await fc.assert(
-    fc.asyncProperty(anyReadings, async (readings) => {
+    fc.property(anyReadings, async (readings) => {
       await Promise.all(readings.map(read));
     }),
     { numRuns: 40 },

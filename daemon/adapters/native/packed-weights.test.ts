@@ -3,7 +3,7 @@
  * Method: bell-shaped BF16 numbers from a seed, with arbitrary ones among them.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
 import { packWeights } from '../../../cluster-tests/reference/packed-weights.ts';
 import { addonPath } from '../../../cluster-tests/support/built.ts';
@@ -13,7 +13,7 @@ const kernels = loadKernels({ addonPath, threads: 1 });
 afterAll(() => kernels.close());
 
 const COUNT = 8192;
-const uniform = fc.sample(fc.noBias(fc.integer()), { numRuns: 2 * COUNT, seed: 1 });
+const uniform = await fc.sample(fc.noBias(fc.integer()), { numRuns: 2 * COUNT, seed: 1 });
 
 function weightsOf(scale: number): Uint16Array {
   const values = Float32Array.from({ length: COUNT }, (_, at) => {
@@ -45,7 +45,7 @@ test('round-trips zeros, outliers and NaNs', async () => {
   // Between two samples, so that the base stays.
   const change = fc.tuple(fc.integer({ min: 1, max: 250 }), fc.nat(0xffff));
   await fc.assert(
-    fc.asyncProperty(fc.array(change), async (changes) => {
+    fc.property(fc.array(change), async (changes) => {
       const weights = weightsOf(0.02);
       for (const [at, bits] of changes) weights[at] = bits;
       await expectRoundTrip(weights);

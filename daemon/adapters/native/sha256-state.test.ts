@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
 import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { finish, goOn } from '../../../cluster-tests/support/hub/chain-hash.ts';
@@ -49,7 +49,7 @@ test("native and JavaScript SHA-256 can resume from each other's state", async (
     maxLength: 6,
   });
   await fc.assert(
-    fc.asyncProperty(anyBoundaries, async (cuts) => {
+    fc.property(anyBoundaries, async (cuts) => {
       const bytes = new Uint8Array(cuts.reduce((sum, [size]) => sum + size, 0)).map(
         (_, i) => i * 5,
       );

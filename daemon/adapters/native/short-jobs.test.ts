@@ -1,6 +1,6 @@
 /** Goal: the jobs that relieve the main thread give the bytes of their definitions, at any size and alignment. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
 import { addGram, finishGram } from '../../../cluster-tests/reference/finish-gram.ts';
 import { sumErrors } from '../../../cluster-tests/reference/sum-errors.ts';
@@ -35,7 +35,7 @@ test('Gram sums match the reference, subnormals included', async () => {
     noDefaultInfinity: true,
   });
   await fc.assert(
-    fc.asyncProperty(floats, floats, async (one, other) => {
+    fc.property(floats, floats, async (one, other) => {
       const [expected, added] = [new Uint8Array(one.slice().buffer), new Uint8Array(other.buffer)];
       const into = misalign(expected);
       await kernels.addGram(into, misalign(added));
@@ -50,7 +50,7 @@ test('a finished Gram matrix matches the reference', async () => {
   const usual = fc.integer().map((whole) => whole / 1000);
   const values = fc.array(fc.oneof({ weight: 20, arbitrary: usual }, fc.float()), { minLength: 1 });
   await fc.assert(
-    fc.asyncProperty(fc.integer({ min: 1, max: 100 }), values, async (width, some) => {
+    fc.property(fc.integer({ min: 1, max: 100 }), values, async (width, some) => {
       const length = (width * (width + 1)) / 2;
       const numbers = Float32Array.from({ length }, (_, at) => some[at % some.length] ?? 0);
       const span = { triangle: misalign(new Uint8Array(numbers.buffer)), width, damping: 0.3 };

@@ -104,7 +104,7 @@ export class BlockStream {
   }
 
   #takeBytes(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const [asked] = this.#asked;
       if (asked === undefined) throw new Error('received data that was not requested');
       if (asked.reply === undefined) {

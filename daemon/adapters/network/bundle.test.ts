@@ -29,7 +29,6 @@ const cleanups: (() => unknown)[] = [];
 
 /** A node that serves zeroes and tells its parent where it is. */
 const program = `
-  import './daemon/polyfill.ts';
   import { loopbackNode } from './cluster-tests/support/network/loopback-nodes.ts';
   const ids = JSON.parse(process.argv[2]).map(({ peer, identity }) =>
     ({ peer, identity: Buffer.from(identity, 'hex') }));
@@ -50,7 +49,7 @@ beforeAll(async () => {
     outfile: bundle,
     bundle: true,
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     format: 'esm',
     logLevel: 'warning',
     banner: {

@@ -298,7 +298,7 @@ describe('access control', () => {
       Buffer.concat([Buffer.of(text.length + 1), Buffer.from(`${text}\n`)]);
     socket.write(Buffer.concat([line('/multistream/1.0.0'), line(protocol)]));
     const parts: Buffer[] = [];
-    socket.on('data', (part) => parts.push(part));
+    socket.on('data', (part: Buffer) => parts.push(part));
     await pause(200);
     socket.destroy();
     return Buffer.concat(parts).toString('latin1');

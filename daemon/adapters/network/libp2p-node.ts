@@ -338,7 +338,7 @@ function guard(connection: MessageStream, frameBytesMax: number): void {
   let headerBytes = 0;
   let bodyBytes = 0;
   const take = (bytes: Uint8Array): void => {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       if (bodyBytes > 0) {
         const step = Math.min(bodyBytes, bytes.length - at);
         bodyBytes -= step;

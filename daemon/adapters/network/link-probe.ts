@@ -184,7 +184,7 @@ class Reader {
 
   /** Drops the bytes unless `into` is given. @throws if the stream ends first */
   async read(bytes: number, into?: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes; ) {
+    for (let at = 0; at < bytes;) {
       const part = this.#parts.shift();
       if (part === undefined) {
         const { done, value } = await this.#chunks.next();

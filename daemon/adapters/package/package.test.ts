@@ -6,9 +6,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { Readable } from 'node:stream';
-import { finished } from 'node:stream/promises';
-import { list } from 'tar';
+import { entries } from 'tar';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { packOwn } from './own-package.ts';
 import { PackageServer } from './package-server.ts';
@@ -31,8 +29,7 @@ function install(folder: string, files: readonly string[], of: object = build): 
 
 async function namesIn(bytes: Uint8Array): Promise<string[]> {
   const names: string[] = [];
-  const reader = list({ onReadEntry: ({ path, type }) => type === 'File' && names.push(path) });
-  await finished(Readable.from([bytes]).pipe(reader as unknown as NodeJS.WritableStream));
+  for await (const { path, type } of entries(bytes)) if (type === 'File') names.push(path);
   return names.sort();
 }
 

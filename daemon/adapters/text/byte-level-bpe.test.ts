@@ -3,7 +3,7 @@
  * Method: its words, found in the whole text at once, each cut for itself.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import {
@@ -39,7 +39,7 @@ test.each(byteRules)(
     const tokenizer = openTextTokenizer(vocabulary(rule), { parseSpecial: false });
     const idsOf = async (text: string): Promise<number[]> => [...(await tokenizer.encode(text))];
     await fc.assert(
-      fc.asyncProperty(texts, fc.nat({ max: 12 }), async (text, length) => {
+      fc.property(texts, fc.nat({ max: 12 }), async (text, length) => {
         // The first section ends within the text.
         const long = special.repeat(817) + 'b'.repeat(length) + text;
         const expected: number[] = [];

@@ -26,7 +26,7 @@ function rule(words: readonly string[], options: Omit<PreTokenizer, 'word'>): Pr
 const merged = { wholeWords: false };
 const whole = { wholeWords: true };
 
-// The same as `(?i:…)`, which Node 20 does not support.
+// `(?i:…)` would also take the long s, ſ, for an s.
 const ending = "'(?:[sStTmMdD]|[rR][eE]|[vV][eE]|[lL][lL])";
 /** The one character that may precede the letters of a word. */
 const front = `[^\\r\\n${letters}${digits}]?`;

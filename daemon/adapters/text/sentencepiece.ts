@@ -32,7 +32,7 @@ export class SentencePiece implements Words {
 
   encode(text: string, ids: number[]): void {
     const run = text.replaceAll(' ', '▁');
-    for (let start = 0; start < run.length; ) {
+    for (let start = 0; start < run.length;) {
       const end = this.#splitPoints.next(run, start + 1);
       for (const id of this.#word(run.slice(start, end))) ids.push(id);
       start = end;

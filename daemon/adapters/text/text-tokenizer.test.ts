@@ -3,7 +3,7 @@
  * process. Method: the same vocabulary without any of that, as an obvious slow program.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { TextVocabulary } from '../../ports/index.ts';
 import { openMerger } from './bpe-merges.ts';
@@ -70,7 +70,7 @@ test.each([true, false])(
   async (parse) => {
     const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: parse });
     await fc.assert(
-      fc.asyncProperty(texts, async (text) => {
+      fc.property(texts, async (text) => {
         expect([...(await tokenizer.encode(text))]).toEqual(slowly(text, parse));
       }),
       { numRuns: 400 },
@@ -81,7 +81,7 @@ test.each([true, false])(
 test('splitting a text into sections does not change its tokens', async () => {
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
   await fc.assert(
-    fc.asyncProperty(texts, fc.integer({ min: 4085, max: 4100 }), async (text, length) => {
+    fc.property(texts, fc.integer({ min: 4085, max: 4100 }), async (text, length) => {
       const long = `${'q'.repeat(length)}\n\n\n${text}${'qa'.repeat(2100)}${text}`;
       expect([...(await tokenizer.encode(long))]).toEqual(slowly(long, true));
     }),

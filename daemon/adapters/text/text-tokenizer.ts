@@ -96,7 +96,7 @@ class SectionTokenizer implements TextTokenizer {
     let count = 0;
     // The start of the text counts as the end of a special token.
     let previous: Special | undefined = START;
-    for (let start = 0; start < text.length && count < idsMax; ) {
+    for (let start = 0; start < text.length && count < idsMax;) {
       signal?.throwIfAborted();
       const end = words.nextSplitPoint(text, start + SECTION_CHARACTERS);
       const ids: number[] = [];
@@ -236,7 +236,7 @@ class GemmaBpe implements Words {
   }
 
   #encodeRun(run: string, ids: number[]): void {
-    for (let start = 0; start < run.length; ) {
+    for (let start = 0; start < run.length;) {
       const end = this.#splitPoints.next(run, start + 1);
       for (const id of this.#merge(run.slice(start, end))) ids.push(id);
       start = end;

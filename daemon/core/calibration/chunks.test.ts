@@ -1,7 +1,7 @@
 /** Goal: chunks are those of llama-imatrix. Method: its rules again, written as one loop over ids. */
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import {
@@ -34,8 +34,8 @@ const cases = fc.record({
   bos: fc.option(fc.constant(2), { nil: undefined }),
 });
 
-test('each chunk holds consecutive tokens of one file and starts with BOS', () => {
-  fc.assert(
+test('each chunk holds consecutive tokens of one file and starts with BOS', async () => {
+  await fc.assert(
     fc.property(cases, ({ lengths, chunkTokens, fromChunk, chunksMax, bos }) => {
       const wanted: number[][] = [];
       for (const length of lengths) {
@@ -118,8 +118,8 @@ test('the error for a short text says how many tokens are missing', () => {
   expect(late).toThrow(/QD-8407.*4 chunks/);
 });
 
-test('groups hold every chunk once, in order, sixteen at a time', () => {
-  fc.assert(
+test('groups hold every chunk once, in order, sixteen at a time', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 100 }), (length) => {
       const sizes = groupSizes(length);
       expect(sizes.reduce((sum, size) => sum + size, 0)).toBe(length);

@@ -1,6 +1,6 @@
 /** Goal: a file's samples are what its author meant. Method: files that are written from samples. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { RowFilter } from './row-filter.ts';
 import { paragraphsOf, type Sample, SampleReader, sampleFormatOf } from './samples.ts';
@@ -25,8 +25,8 @@ const message = fc.record({
 const samples = fc.array(fc.array(message, { minLength: 1, maxLength: 4 }), { minLength: 1 });
 const ending = fc.constantFrom('\n', '\r\n', '\n\n', '\n \n');
 
-test('reads JSON lines of messages in both formats', () => {
-  fc.assert(
+test('reads JSON lines of messages in both formats', async () => {
+  await fc.assert(
     fc.property(samples, ending, fc.boolean(), (all, end, bare) => {
       const text = all
         .map((one) => JSON.stringify(bare ? one : { id: 1, messages: one }))
@@ -39,8 +39,8 @@ test('reads JSON lines of messages in both formats', () => {
 const word = fc.stringMatching(/^[a-z .,]{0,8}[a-z]$/);
 const paragraphs = fc.array(fc.array(word, { minLength: 1, maxLength: 3 }), { minLength: 1 });
 
-test('text between blank lines becomes one user turn', () => {
-  fc.assert(
+test('text between blank lines becomes one user turn', async () => {
+  await fc.assert(
     fc.property(paragraphs, fc.constantFrom('\n', '\r\n'), fc.nat(3), (all, end, blank) => {
       const between = end + `  ${end}`.repeat(1 + blank);
       const text = all.map((lines) => lines.join(end)).join(between) + end;

@@ -24,8 +24,7 @@ export interface Sample extends RowSample {
 }
 
 export type TableFormat =
-  | { readonly name: 'CSV'; readonly delimiter: string }
-  | { readonly name: 'Parquet' };
+  { readonly name: 'CSV'; readonly delimiter: string } | { readonly name: 'Parquet' };
 export type SampleFormat = TableFormat | { readonly name: 'JSON' };
 
 /**

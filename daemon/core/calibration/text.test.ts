@@ -1,6 +1,6 @@
 /** Goal: a text is taken as it stands or refused with the place. Method: texts with one thing wrong. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { calibrationText } from './text.ts';
@@ -19,8 +19,8 @@ const wellFormed = fc
   .string({ unit: 'binary', minLength: 1 })
   .filter((text) => !text.includes('\0') && !text.startsWith('\ufeff'));
 
-test('decodes valid text unchanged', () => {
-  fc.assert(fc.property(wellFormed, (text) => calibrationText('t', bytes(text)) === text));
+test('decodes valid text unchanged', async () => {
+  await fc.assert(fc.property(wellFormed, (text) => calibrationText('t', bytes(text)) === text));
   expect(calibrationText('t', bytes('a\r\nb\n\r'))).toBe('a\r\nb\n\r');
   expect(calibrationText('t', bytes('\ufeffa\ufeff'))).toBe('a\ufeff');
 });
@@ -40,8 +40,8 @@ const wrong = [
   [0xf0, 0x9f, 0x99, 0x41],
 ];
 
-test.each(wrong)('reports the position of the invalid bytes %j…', (...broken) => {
-  fc.assert(
+test.each(wrong)('reports the position of the invalid bytes %j…', async (...broken) => {
+  await fc.assert(
     fc.property(wellFormed, (before) => {
       const all = Uint8Array.from([...bytes(before), ...broken]);
       const fault = faultOf(() => calibrationText('t', all));

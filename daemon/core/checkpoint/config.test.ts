@@ -1,6 +1,6 @@
 /** Goal: a value leaves the reader only when it is what the caller asked for. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { ConfigReader, parseJsonFile } from './config.ts';
@@ -19,8 +19,8 @@ function faultOf(action: () => unknown): { code: string; key: string | undefined
   throw new Error('nothing was refused');
 }
 
-test('accepts an integer in range, and otherwise names it in the error', () => {
-  fc.assert(
+test('accepts an integer in range, and otherwise names it in the error', async () => {
+  await fc.assert(
     fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), fc.integer(), (value, min) => {
       const reader = read(JSON.stringify({ n: value }));
       const good = Number.isSafeInteger(value) && value >= min && value <= min + 1000;

@@ -1,6 +1,6 @@
 /** Goal: the strict parser agrees with JSON.parse wherever it accepts, and refuses the rest. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type JsonFailure, parseJson } from './json.ts';
 
@@ -29,9 +29,9 @@ function refusal(text: string): JsonFailure | undefined {
   return undefined;
 }
 
-test('every value that JSON.stringify writes is read as JSON.parse reads it', () => {
+test('every value that JSON.stringify writes is read as JSON.parse reads it', async () => {
   const anyIndent = fc.constantFrom(undefined, 1, '\t');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json({ maxDepth: 6 }), anyIndent, (text, indent) => {
       const written = JSON.stringify(JSON.parse(text), null, indent);
       expect(JSON.stringify(parseJson(written, rules))).toBe(JSON.stringify(JSON.parse(written)));
@@ -42,9 +42,9 @@ test('every value that JSON.stringify writes is read as JSON.parse reads it', ()
 
 // Method: damage valid texts at random. The twin accepts more (equal keys, halves of pairs, 1e999),
 // so only the other direction is a law: what is accepted here, JSON.parse reads the same way.
-test('the parser accepts what JSON.parse accepts', () => {
+test('the parser accepts what JSON.parse accepts', async () => {
   const anyDamage = fc.tuple(fc.nat(), fc.constantFrom(...'{}[]",:\\u0\n-.eE1tfn \u0001\u2028'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json(), fc.array(anyDamage, { maxLength: 3 }), (text, damages) => {
       let damaged = text;
       for (const [place, character] of damages) {

@@ -1,6 +1,6 @@
 /** Goal: a header gives exactly its tensors, and no damaged header gives any. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
@@ -63,7 +63,7 @@ function parse(header: Uint8Array, dataBytes: number) {
 }
 
 // Method: the header lists the tensors in another order than their bytes lie.
-test('a valid header gives exactly its tensors, in the order of their bytes', () => {
+test('a valid header gives exactly its tensors, in the order of their bytes', async () => {
   const shuffledCase = anyTensors.chain((tensors) =>
     fc.tuple(
       fc.constant(tensors),
@@ -72,7 +72,7 @@ test('a valid header gives exactly its tensors, in the order of their bytes', ()
       fc.nat({ max: 9 }),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(shuffledCase, ([tensors, shuffled, withMetadata, spaces]) => {
       const metadata: [string, unknown][] = [['__metadata__', { format: 'pt', ä: '' }]];
       const header = headerOf(
@@ -113,14 +113,14 @@ test('a valid header gives exactly its tensors, in the order of their bytes', ()
 });
 
 // Method: change one number of one tensor. Only a size beside a 0 may change without harm.
-test('one wrong number in a shape or an offset is refused', () => {
+test('one wrong number in a shape or an offset is refused', async () => {
   const anyChange = fc.tuple(
     fc.nat(),
     fc.constantFrom('shape', 'begin', 'end'),
     fc.nat(),
     fc.integer({ min: -6, max: 1000 }).filter((by) => by !== 0),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(anyTensors, anyChange, (tensors, [which, what, dimension, by]) => {
       const { entries, dataBytes } = layOut(tensors);
       const entry = [...entries.values()][which % Math.max(1, tensors.length)];
@@ -141,8 +141,8 @@ test('one wrong number in a shape or an offset is refused', () => {
   );
 });
 
-test('a file that is longer or shorter than its tensors is refused', () => {
-  fc.assert(
+test('a file that is longer or shorter than its tensors is refused', async () => {
+  await fc.assert(
     fc.property(anyTensors, fc.integer({ min: -40, max: 40 }), (tensors, by) => {
       const { entries, dataBytes } = layOut(tensors);
       fc.pre(by !== 0);
@@ -154,9 +154,9 @@ test('a file that is longer or shorter than its tensors is refused', () => {
 
 // Method: damage the bytes themselves. Most damage is refused; what is accepted still covers the
 // data exactly, so no later reader can be led outside of the file.
-test('the tensors of any accepted header cover the data exactly', () => {
+test('the tensors of any accepted header cover the data exactly', async () => {
   const anyDamage = fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 3 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyTensors, anyDamage, (tensors, damages) => {
       const { entries, dataBytes } = layOut(tensors);
       const header = headerOf(entries);
@@ -177,8 +177,8 @@ test('the tensors of any accepted header cover the data exactly', () => {
   );
 });
 
-test('arbitrary bytes give tensors or a fault, never a crash', () => {
-  fc.assert(
+test('arbitrary bytes give tensors or a fault, never a crash', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), fc.nat({ max: 100 }), (header, dataBytes) => {
       expect(codeOf(() => parse(header, dataBytes))).toMatch(/^(?:QD-21\d\d|accepted)$/);
     }),

@@ -1,6 +1,6 @@
 /** Goal: index and files agree on every tensor, or the first disagreement is named. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import type { SourceTensor } from './checkpoint.ts';
@@ -37,8 +37,8 @@ function shardsOf(places: readonly (readonly [string, string])[]): SourceTensor[
   );
 }
 
-test('merges the tensors of all shards in order', () => {
-  fc.assert(
+test('merges the tensors of all shards in order', async () => {
+  await fc.assert(
     fc.property(anyPlaces, (places) => {
       const index = indexOf(places);
       expect(index.fileOf).toEqual(new Map(places));
@@ -51,10 +51,10 @@ test('merges the tensors of all shards in order', () => {
   );
 });
 
-test('each kind of mismatch between index and shards has its own error code', () => {
+test('each kind of mismatch between index and shards has its own error code', async () => {
   const anyChange = fc.tuple(fc.constantFrom('gone', 'unnamed', 'moved', 'twice'), fc.nat());
   const codes = { gone: 'QD-2218', unnamed: 'QD-2215', moved: 'QD-2217', twice: 'QD-2216' };
-  fc.assert(
+  await fc.assert(
     fc.property(anyPlaces, anyChange, (places, [change, which]) => {
       const at = which % places.length;
       const [name, file] = places[at] ?? ['', ''];
@@ -73,13 +73,13 @@ test('each kind of mismatch between index and shards has its own error code', ()
   );
 });
 
-test('a shard name must be a plain file name', () => {
+test('a shard name must be a plain file name', async () => {
   const anyFile = fc.oneof(
     fc.string({ unit: 'binary', maxLength: 30 }),
     fc.string({ maxLength: 300 }),
     fc.stringMatching(/^[-./\\a-z:~\0]{0,12}$/),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(anyFile, (start) => {
       const file = `${start}.safetensors`;
       const plain = /^\w[\w.-]*$/.test(start) && file.length <= 255;

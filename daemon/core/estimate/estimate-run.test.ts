@@ -5,7 +5,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { atOnce } from '../../../cluster-tests/support/at-once.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
@@ -135,8 +135,8 @@ function requestOf({
 const anyRequest = anyChoice.map(requestOf);
 const RUNS = { numRuns: 40 };
 
-test("the machines' shares add up to the whole run if there is enough space", () => {
-  fc.assert(
+test("the machines' shares add up to the whole run if there is enough space", async () => {
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       const estimate = estimateRun(request);
       const { plan } = request;
@@ -159,9 +159,9 @@ test("the machines' shares add up to the whole run if there is enough space", ()
   );
 });
 
-test('a run that does not fit fits with any of the listed remedies', () => {
+test('a run that does not fit fits with any of the listed remedies', async () => {
   let followed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       for (const { kind, peer, remedies } of atOnce(faultsOf(request, placeWork(request)))) {
         for (const remedy of remedies) {
@@ -178,8 +178,8 @@ test('a run that does not fit fits with any of the listed remedies', () => {
   expect(followed).toBeGreaterThan(30);
 });
 
-test('following one remedy after the other ends with a run that fits', () => {
-  fc.assert(
+test('following one remedy after the other ends with a run that fits', async () => {
+  await fc.assert(
     fc.property(anyRequest, fc.nat(), (first, choice) => {
       let request = first;
       for (let round = 0; ; round++) {
@@ -207,10 +207,10 @@ const measuring = secondsIn('measure');
 const SLACK = 1 + 1e-9;
 
 // From six machines on, stages follow one fixed order, which may be worse than the best order of five.
-test('up to five machines, one more makes a run at most 10 % and three seconds slower', () => {
+test('up to five machines, one more makes a run at most 10 % and three seconds slower', async () => {
   const whole = (requested: TypeChoice): number =>
     estimateRun(requestOf(requested)).seconds ?? Number.POSITIVE_INFINITY;
-  fc.assert(
+  await fc.assert(
     fc.property(anyChoice, anyOffer, (requested, offer) => {
       const offers = requested.offers.slice(0, 4);
       const joined = whole({ ...requested, offers: [...offers, offer] });
@@ -220,8 +220,8 @@ test('up to five machines, one more makes a run at most 10 % and three seconds s
   );
 });
 
-test('quantizing is never slower with another machine, or faster with another type', () => {
-  fc.assert(
+test('quantizing is never slower with another machine, or faster with another type', async () => {
+  await fc.assert(
     fc.property(anyChoice, anyOffer, (requested, offer) => {
       const request = requestOf(requested);
       // Homes are chosen for a whole run, and may be worse for one of its stages.
@@ -241,9 +241,9 @@ test('quantizing is never slower with another machine, or faster with another ty
   );
 });
 
-test('measuring is never slower with another equal machine, or faster with more chunks', () => {
+test('measuring is never slower with another equal machine, or faster with more chunks', async () => {
   const withSpace = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
-  fc.assert(
+  await fc.assert(
     fc.property(anyChoice, fc.integer({ min: 1, max: 5 }), (requested, count) => {
       const chunks = requested.chunks + 1;
       const at = (machines: number, more = 0): number =>

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest, fileOf } from '../../../cluster-tests/damage/any-gguf.ts';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
@@ -47,8 +47,8 @@ const anyLimit: fc.Arbitrary<PartLimit> = fc.oneof(
 
 // Goal: cutting and joining lose and change nothing. Method: random files with every kind of value,
 // alignment and block type; the parts are made, read by the strict reader, and joined in any order.
-test('splitting and merging are inverses', () => {
-  fc.assert(
+test('splitting and merging are inverses', async () => {
+  await fc.assert(
     fc.property(anyRequest, anyLimit, fc.boolean(), fc.nat(), (request, limit, empty, turn) => {
       const whole = fileOf(layoutGguf(request));
       const parts = splitBytes('whole.gguf', whole, limit, empty);
@@ -75,7 +75,7 @@ test('splitting and merging are inverses', () => {
   );
 });
 
-test('a part is as long as the limit allows, and no longer', () => {
+test('a part is as long as the limit allows, and no longer', async () => {
   const anyTensors = fc
     .array(fc.integer({ min: 1, max: 300 }), { minLength: 1, maxLength: 40 })
     .map((sizes) =>
@@ -87,7 +87,7 @@ test('a part is as long as the limit allows, and no longer', () => {
         bytes,
       })),
     );
-  fc.assert(
+  await fc.assert(
     fc.property(anyTensors, anyLimit, fc.constantFrom(1, 32, 64), (tensors, limit, alignment) => {
       const parts = cutTensors(tensors, limit, alignment);
       expect(parts.flat()).toEqual(tensors);

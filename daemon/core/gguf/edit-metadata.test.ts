@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   anyRequest,
@@ -58,8 +58,8 @@ const isWritable = (value: MetadataValue): boolean =>
 
 // Goal: what is asked for changes, and nothing else. Method: random files, a random value of a random
 // key, written as text and found again by the reader; all other keys and every tensor by their bytes.
-test('any value that is set reads back, and nothing else changes', () => {
-  fc.assert(
+test('any value that is set reads back, and nothing else changes', async () => {
+  await fc.assert(
     fc.property(anyRequest, anyValue.filter(isWritable), (request, value) => {
       const bytes = fileOf(layoutGguf(request));
       const { out, gguf } = retouch(bytes, { set: [settingOf('test.new', value)], force: true });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest } from '../../../cluster-tests/damage/any-gguf.ts';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
@@ -13,8 +13,8 @@ const layingOut = (metadata: readonly KeyValue[], tensors: readonly LayoutTensor
   codeOf(() => layoutGguf({ metadata, tensors }));
 
 // Goal: no byte belongs to two tensors and none is lost. Method: walk the offsets in order.
-test('tensors lie back to back at multiples of the alignment', () => {
-  fc.assert(
+test('tensors lie back to back at multiples of the alignment', async () => {
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       const { header, dataStart, tensors, fileBytes } = layoutGguf(request);
       const { alignment } = request;
@@ -134,9 +134,9 @@ test('an alignment must agree with its key', () => {
 });
 
 // Goal: setting several keys is setting them one after the other. Method: the slow twin.
-test('mergeMetadata is equivalent to repeated setKey calls', () => {
+test('mergeMetadata is equivalent to repeated setKey calls', async () => {
   const anyEntries = fc.array(fc.record({ key: fc.constantFrom(...'abcdef'), n: fc.nat(99) }));
-  fc.assert(
+  await fc.assert(
     fc.property(anyEntries, anyEntries, (old, changes) => {
       const entries = (list: typeof old): KeyValue[] => list.map(({ key, n }) => u32(key, n));
       const base = entries(old).reduce<KeyValue[]>(setKey, []);

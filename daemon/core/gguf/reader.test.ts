@@ -1,6 +1,6 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest, fileOf, listed, smallGguf } from '../../../cluster-tests/damage/any-gguf.ts';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
@@ -41,8 +41,8 @@ function outcome(parse: () => unknown): string {
 }
 
 // Goal: reading is the inverse of writing. Method: any request, laid out and read again.
-test('reads back any file that the layout writes', () => {
-  fc.assert(
+test('reads back any file that the layout writes', async () => {
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       const layout = layoutGguf(request);
       const gguf = parseWhole(fileOf(layout));
@@ -91,7 +91,7 @@ test('the last padding may be missing, in whole or in part', () => {
 
 // Goal: hostile bytes end in a result or a coded fault, and in the same one for every prefix.
 // Method: overwrite a few random bytes of a valid header, often with extreme ones.
-test('flipped bytes never crash the reader', () => {
+test('flipped bytes never crash the reader', async () => {
   const small = smallGguf();
   const headerBytes = parseWhole(small).dataStart;
   const anyFlip = fc.record({
@@ -99,7 +99,7 @@ test('flipped bytes never crash the reader', () => {
     to: fc.oneof(fc.constantFrom(0, 1, 4, 8, 9, 0x7f, 0x80, 0xff), fc.nat(255)),
   });
   const seen = new Set<string>();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyFlip, { minLength: 1, maxLength: 4 }), fc.nat(64), (flips, first) => {
       const bytes = small.slice();
       for (const { at, to } of flips) bytes[at] = to;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { ggufFaults } from './faults.ts';
@@ -26,9 +26,9 @@ function why(act: () => unknown): string {
 
 // Goal: the whole set in any order is accepted, and every other set is not. Method: random sets
 // from which one part is left out, doubled or exchanged for that of another model.
-test('accepts only the complete set of parts of one model', () => {
+test('accepts only the complete set of parts of one model', async () => {
   const anySizes = fc.array(fc.nat(4), { minLength: 2, maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(anySizes, fc.nat(), (sizes, pick) => {
       const parts = partsOf(sizes);
       const at = pick % parts.length;

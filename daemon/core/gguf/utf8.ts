@@ -82,7 +82,7 @@ export function hasControl(text: string): boolean {
 
 /** Whether the bytes are valid UTF-8, without making a string: a tokenizer has a million. */
 export function isUtf8(bytes: Uint8Array, start: number, end: number): boolean {
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     const length = (bytes[at] ?? 0) < 0x80 ? 1 : characterBytes(bytes, at, end);
     if (length === 0) return false;
     at += length;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { canonicalJson } from './canonical.ts';
 
@@ -10,20 +10,20 @@ function turned(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, entry]) => [key, turned(entry)]));
 }
 
-test('keys are sorted by code unit, regardless of insertion order', () => {
+test('keys are sorted by code unit, regardless of insertion order', async () => {
   expect(canonicalJson({ b: 1, a: [{ d: null, c: 'x' }], B: true })).toBe(
     '{"B":true,"a":[{"c":"x","d":null}],"b":1}',
   );
   expect(canonicalJson({ a: undefined, b: 1 })).toBe('{"b":1}');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       expect(canonicalJson(turned(value))).toBe(canonicalJson(value));
     }),
   );
 });
 
-test('values round-trip, so different values have different encodings', () => {
-  fc.assert(
+test('values round-trip, so different values have different encodings', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       expect(JSON.parse(canonicalJson(value))).toEqual(JSON.parse(JSON.stringify(value)));
     }),

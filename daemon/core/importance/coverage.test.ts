@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Statistic } from '../models/forward.ts';
 import {
@@ -45,8 +45,8 @@ describe('coverage', () => {
     ]);
   });
 
-  test('only experts below the floor need more tokens, and none if the floor is 0', () => {
-    fc.assert(
+  test('only experts below the floor need more tokens, and none if the floor is 0', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(50)), fc.nat(50), (counts, floor) => {
         const needing = expertsNeeding(counts, floor);
         const isListed = counts.map((_, expert) => needing.includes(expert));
@@ -59,11 +59,11 @@ describe('coverage', () => {
 
 // Goal: groups are added until all have enough, not one more, and those who never will are named.
 // Method: groups that each bring some experts some tokens; play the decision and look back.
-test('groups are added until every expert has enough or there are no more', () => {
+test('groups are added until every expert has enough or there are no more', async () => {
   const anyGroup = fc.tuple(
     ...[0, 1].map(() => fc.array(fc.nat(9), { minLength: 3, maxLength: 3 })),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(anyGroup, { minLength: 1, maxLength: 12 }),
       fc.integer({ min: 0, max: 40 }),

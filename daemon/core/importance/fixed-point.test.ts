@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -60,8 +60,8 @@ const anySum = fc.oneof(anyMagnitude, nearTie);
 
 describe('fixed point to binary32', () => {
   // Goal: one rounding, nearest even. Method: exact integers, with ties and their neighbours.
-  test('rounds to nearest', () => {
-    fc.assert(
+  test('rounds to nearest', async () => {
+    await fc.assert(
       fc.property(fc.array(anySum, { minLength: 1, maxLength: 20 }), (values) => {
         expect([...toBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
       }),
@@ -83,8 +83,8 @@ const anyBinary64 = fc.oneof(
 );
 
 describe('binary64 to fixed point', () => {
-  test('is exact from 2^-12 up, and else off by half of 2^-64 at most', () => {
-    fc.assert(
+  test('is exact from 2^-12 up, and else off by half of 2^-64 at most', async () => {
+    await fc.assert(
       fc.property(anyBinary64, (sum) => {
         const fixed = fixedOf(sum);
         // Both sides times 2^1138, which makes any binary64 an integer.
@@ -156,8 +156,8 @@ describe('fixed-point addition', () => {
     .map(([value, shift]) => value >> shift);
 
   // Goal: 128-bit integers, and an overflow is never silent. Method: the same with BigInt.
-  test('matches 128-bit integer addition and reports the first overflow', () => {
-    fc.assert(
+  test('matches 128-bit integer addition and reports the first overflow', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(anySigned, anySigned), { maxLength: 8 }), (pairs) => {
         const left = pairs.map(([a]) => a);
         const right = pairs.map(([, b]) => b);

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
@@ -49,8 +49,8 @@ describe('weights', () => {
     );
 
   // Goal: a mean in binary32, and 1 for what was never reached. Method: a slow twin over indexes.
-  test('are the means of each slice, and 1 without a count', () => {
-    fc.assert(
+  test('are the means of each slice, and 1 without a count', async () => {
+    await fc.assert(
       fc.property(anySums, ({ sums, counts }) => {
         const { values, unmeasured } = weightsOf({
           file: 'f',
@@ -94,8 +94,8 @@ describe('weights', () => {
     expect(codeOf(() => weightsOf({ file: 'f', tensor: 't', ...request }))).toBe(code);
   });
 
-  test('round-trip through bytes', () => {
-    fc.assert(
+  test('round-trip through bytes', async () => {
+    await fc.assert(
       fc.property(fc.float32Array(), (numbers) => {
         expect(readNumbers(numberBytes(numbers))).toEqual(numbers);
       }),

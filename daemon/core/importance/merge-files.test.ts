@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
 import { baseNameOf, type ImportanceMatrix, sortedByName } from './importance-matrix.ts';
@@ -49,8 +49,8 @@ const anyFile = fc.subarray(Object.keys(shapes)).chain((names) =>
 
 describe('merging', () => {
   // Goal: sums and counts add up, in binary32 and in order. Method: a slow twin, entry by entry.
-  test('adds sums and counts of each name', () => {
-    fc.assert(
+  test('adds sums and counts of each name', async () => {
+    await fc.assert(
       fc.property(fc.array(anyFile, { minLength: 1, maxLength: 4 }), (files) => {
         const merged = mergeMatrices(
           files.map((entries, index) =>
@@ -167,9 +167,9 @@ describe('merging', () => {
   });
 });
 
-test('names are sorted bytewise, and stripped of their folders', () => {
+test('names are sorted bytewise, and stripped of their folders', async () => {
   const anyNames = fc.array(fc.string({ unit: 'binary', minLength: 1 }), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyNames, (names) => {
       const sorted = sortedByName(names.map((name) => ({ name }))).map(({ name }) => name);
       const wanted = [...names].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));

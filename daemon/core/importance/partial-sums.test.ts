@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
 import { hex } from '../ids/unit-id.ts';
@@ -39,8 +39,8 @@ const anyIndexes = fc.array(fc.nat(40), { maxLength: 30 });
 
 describe('sets of groups', () => {
   // Goal: sets. Method: the same with a Set.
-  test('behave like ordinary sets', () => {
-    fc.assert(
+  test('behave like ordinary sets', async () => {
+    await fc.assert(
       fc.property(anyIndexes, anyIndexes, (left, right) => {
         const a = groupSet(left);
         const b = groupSet(right);
@@ -55,8 +55,8 @@ describe('sets of groups', () => {
     );
   });
 
-  test('have a canonical encoding', () => {
-    fc.assert(
+  test('have a canonical encoding', async () => {
+    await fc.assert(
       fc.property(anyIndexes, anyIndexes, (left, right) => {
         const [a, b] = [groupSet(left), groupSet(right)];
         const isSame = JSON.stringify(encodeGroups(a)) === JSON.stringify(encodeGroups(b));
@@ -97,10 +97,10 @@ describe('merging', () => {
 
   // Goal: one result, however the groups come. Method: all groups in an order at random, merged two
   // by two at random, against the sums of BigInts.
-  test('gives the same bytes for any order and grouping', () => {
+  test('gives the same bytes for any order and grouping', async () => {
     const groups = [...groupsOf(all)];
     const wanted = plainSum(groups.map((group) => single(1, group).bytes));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.shuffledSubarray(groups, { minLength: GROUPS }),
         fc.array(fc.nat(), { minLength: GROUPS, maxLength: GROUPS }),

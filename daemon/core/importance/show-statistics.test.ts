@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { ImportanceMatrix, MatrixEntry } from './importance-matrix.ts';
 import { statisticsOf } from './show-statistics.ts';
@@ -76,11 +76,11 @@ test('tensors are compared with the previous layer, and averaged per layer', () 
 });
 
 // Goal: shares are shares and bounds are bounds, for any numbers. Method: random matrices.
-test('statistics stay within their valid ranges', () => {
+test('statistics stay within their valid ranges', async () => {
   const anyEntry = fc
     .array(fc.double({ min: 0, max: 1e9, noNaN: true }), { minLength: 1, maxLength: 40 })
     .map((sums) => entry('blk.0.q', sums, [7]));
-  fc.assert(
+  await fc.assert(
     fc.property(anyEntry, anyEntry, (one, other) => {
       const { tensors } = statisticsOf('f', matrixOf(one, { ...other, name: 'blk.1.q' }));
       for (const { least, mean, most, active, evenness, outliers, similarity = 0 } of tensors) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { plainAddress } from './address.ts';
@@ -37,8 +37,8 @@ const anyAnswer: fc.Arbitrary<JoinAnswer> = fc.oneof(
   }),
 );
 
-test('join messages round-trip', () => {
-  fc.assert(
+test('join messages round-trip', async () => {
+  await fc.assert(
     fc.property(anyRequest, anyAnswer, (request, answer) => {
       expect(decodeJoinRequest(encodeJoinRequest(request))).toEqual(request);
       expect(decodeJoinAnswer(encodeJoinAnswer(answer))).toEqual(answer);
@@ -46,8 +46,8 @@ test('join messages round-trip', () => {
   );
 });
 
-test('arbitrary bytes decode to a join message or a fault', () => {
-  fc.assert(
+test('arbitrary bytes decode to a join message or a fault', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), fc.boolean(), (any, marked) => {
       if (marked) any[0] = 1;
       for (const decode of [decodeJoinRequest, decodeJoinAnswer]) {
@@ -61,8 +61,8 @@ test('arbitrary bytes decode to a join message or a fault', () => {
   );
 });
 
-test('cleaning a name removes control characters and is idempotent', () => {
-  fc.assert(
+test('cleaning a name removes control characters and is idempotent', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       const name = cleanName(text);
       expect(name).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
@@ -88,7 +88,7 @@ test('only unicast IP addresses with a TCP port can be dialled', () => {
   expect(plainAddress(`${good[0]}/p2p/12D3KooW`)).toBe(good[0]);
 });
 
-test('the state of a cluster is read back from its file', () => {
+test('the state of a cluster is read back from its file', async () => {
   const anyPeer = bytes(32).map(peerIdOf);
   const anyState = fc.record({
     cluster: anyPeer,
@@ -130,14 +130,14 @@ test('the state of a cluster is read back from its file', () => {
       noNullPrototype: true,
     }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(anyState, (state) => {
       const read: unknown = JSON.parse(JSON.stringify(stateToFile(state)));
       expect(stateFromFile(read)).toEqual(state);
     }),
     { numRuns: 50 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), (any) => {
       expect(() => stateFromFile(any)).toThrow('QD-8222');
     }),

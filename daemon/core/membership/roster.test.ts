@@ -1,5 +1,5 @@
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, verify } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
@@ -58,7 +58,7 @@ function isMember(peer: string, records: readonly MemberRecord[]): boolean {
 }
 
 describe('records', () => {
-  test('give the same roster regardless of order and duplicates', () => {
+  test('give the same roster regardless of order and duplicates', async () => {
     const anyArrival = fc
       .array(anyRecord, { maxLength: 12 })
       .chain((records) =>
@@ -67,7 +67,7 @@ describe('records', () => {
           fc.shuffledSubarray([...records, ...records], { minLength: 2 * records.length }),
         ),
       );
-    fc.assert(
+    await fc.assert(
       fc.property(anyArrival, ([records, again]) => {
         const seal = (record: MemberRecord): Uint8Array => sealRecord(record, signIt);
         const first = new Roster(cluster, verifyEd25519, records.map(seal));
@@ -89,8 +89,8 @@ describe('records', () => {
     );
   });
 
-  test('round-trip, and are rejected if their bytes are altered', () => {
-    fc.assert(
+  test('round-trip, and are rejected if their bytes are altered', async () => {
+    await fc.assert(
       fc.property(anyRecord, fc.nat(), fc.integer({ min: 1, max: 255 }), (record, place, flip) => {
         const bytes = sealRecord(record, signIt);
         expect(openRecord(bytes, cluster, verifyEd25519)).toEqual(record);
@@ -145,8 +145,8 @@ describe('the ledger', () => {
     );
   const context = { nowMs: 0, epoch: 1, roster: new Roster(cluster, verifyEd25519) };
 
-  test('each peer consumes one use of an invite, even on retries, up to its limit', () => {
-    fc.assert(
+  test('each peer consumes one use of an invite, even on retries, up to its limit', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.constantFrom(...peers), { maxLength: 12 }), (asking) => {
         let left = invite;
         const admitted = new Set<string>();

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { peerIdOf, publicKeyOf } from './peer-id.ts';
@@ -37,14 +37,14 @@ const anyToken: fc.Arbitrary<InviteToken> = fc.record({
   uses: fc.integer({ min: 1, max: 1000 }),
   role: fc.constantFrom('worker', 'coordinator'),
 });
-const sample = fc.sample(anyToken, { numRuns: 1, seed: 7 })[0] as InviteToken;
+const sample = (await fc.sample(anyToken, { numRuns: 1, seed: 7 }))[0] as InviteToken;
 const text = encodeToken(sample, sha256);
 
 const codeOfText = (changed: string): string => codeOf(() => decodeToken(changed, sha256, 0));
 
 // Goal: a token survives what people do to text, and nothing else passes.
-test('a token decodes despite capitals, wrapping, indentation and look-alike characters', () => {
-  fc.assert(
+test('a token decodes despite capitals, wrapping, indentation and look-alike characters', async () => {
+  await fc.assert(
     fc.property(anyToken, fc.integer({ min: 1, max: 90 }), (token, width) => {
       const line = encodeToken(token, sha256);
       expect(line).toMatch(/^qd1[0-9a-hjkmnp-tv-z]+$/);
@@ -70,8 +70,8 @@ test('a token is extracted from surrounding text', () => {
   expect(codeOfText(`${text}\n${other}`)).toBe('QD-8201');
 });
 
-test('any single changed character is detected', () => {
-  fc.assert(
+test('any single changed character is detected', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 3, max: text.length - 1 }),
       fc.constantFrom(...'0x7'),
@@ -89,8 +89,8 @@ test('every truncated token is reported as too short', () => {
   }
 });
 
-test('arbitrary text decodes to a token or a fault', () => {
-  fc.assert(
+test('arbitrary text decodes to a token or a fault', async () => {
+  await fc.assert(
     fc.property(fc.oneof(fc.string({ unit: 'binary' }), fc.base64String()), (any) => {
       expect(codeOfText(any)).toMatch(/^QD-820\d$/);
       expect(codeOfText(`qd1${any}`)).toMatch(/^QD-820\d$/);
@@ -126,8 +126,8 @@ describe('refuses a token', () => {
   });
 });
 
-test('a peer id encodes exactly one key', () => {
-  fc.assert(
+test('a peer id encodes exactly one key', async () => {
+  await fc.assert(
     fc.property(bytes(32), fc.string(), (key, other) => {
       const peer = peerIdOf(key);
       expect(publicKeyOf(peer)).toEqual(key);

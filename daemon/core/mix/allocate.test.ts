@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { allocate, type Choice } from './allocate.ts';
 
@@ -18,7 +18,7 @@ const tensor = fc
     [3, 4, 5, 6].map((bits) => ({ bytes: size * bits, cost: weight * 4 ** -bits })),
   );
 
-test('the allocation fits the budget, and is no worse than the optimum for one step less', () => {
+test('the allocation fits the budget, and is no worse than the optimum for one step less', async () => {
   const property = fc.property(
     fc.array(tensor, { minLength: 1, maxLength: 5 }),
     fc.nat(200),
@@ -36,7 +36,7 @@ test('the allocation fits the budget, and is no worse than the optimum for one s
       );
     },
   );
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test('skips a type that has more bits but more error', () => {

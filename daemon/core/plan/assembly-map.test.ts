@@ -1,7 +1,7 @@
 /** Goal: what a coordinator says of an output is understood, or refused, and never believed. */
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Assemble } from '../../../proto/peer/peer-messages.ts';
 import { hex, outputId, type UnitId } from '../ids/unit-id.ts';
@@ -51,8 +51,8 @@ function claimOf(output: MappedOutput, map: Uint8Array): Assemble {
   };
 }
 
-test('an output round-trips through its assembly map', () => {
-  fc.assert(
+test('an output round-trips through its assembly map', async () => {
+  await fc.assert(
     fc.property(anyOutput, (output) => {
       const map = assemblyMap(output);
       expect(readAssemblyMap(claimOf(output, map), map, sha256)).toEqual(output);
@@ -60,8 +60,8 @@ test('an output round-trips through its assembly map', () => {
   );
 });
 
-test('an altered assembly map or message is refused', () => {
-  fc.assert(
+test('an altered assembly map or message is refused', async () => {
+  await fc.assert(
     fc.property(anyOutput, fc.nat(), fc.integer({ min: 1, max: 255 }), (output, at, change) => {
       const map = assemblyMap(output);
       const claim = claimOf(output, map);

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   downloadRecord,
@@ -25,8 +25,8 @@ function journalOf(extents: readonly { extent: number; digest: Uint8Array }[]): 
   return Uint8Array.from([...journalHead(sha256, id, EXTENTS), ...records]);
 }
 
-test('records are read back, and the last record of an extent counts', () => {
-  fc.assert(
+test('records are read back, and the last record of an extent counts', async () => {
+  await fc.assert(
     fc.property(anyExtents, (extents) => {
       const bytes = journalOf(extents);
       const journal = readExtentJournal(sha256, bytes, id, EXTENTS);

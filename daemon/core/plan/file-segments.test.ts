@@ -3,7 +3,7 @@
  * chain is begun that could not prove all of them.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type FilePiece, fileSegments } from './file-segments.ts';
 
@@ -11,9 +11,9 @@ const piece = (offset: number, bytes: number): FilePiece => {
   return { file: 'a', fileDigest: '00'.repeat(32), offset, bytes };
 };
 
-test('pieces and gaps cover a file once', () => {
+test('pieces and gaps cover a file once', async () => {
   const anyCut = fc.array(fc.tuple(fc.nat(50), fc.integer({ min: 1, max: 50 })), { maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyCut, fc.nat(100), fc.integer({ min: 1, max: 40 }), (cut, rest, gapMax) => {
       let end = 0;
       const pieces = cut.map(([gap, bytes]) => {

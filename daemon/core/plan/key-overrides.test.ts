@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { f32, str, u32 } from '../models/key-values.ts';
@@ -70,10 +70,10 @@ test.each([
   expect(() => fitted(text)).toThrow(/QD-4341/);
 });
 
-test('arbitrary text parses to a key and value, or a fault', () => {
+test('arbitrary text parses to a key and value, or a fault', async () => {
   const kinds = fc.constantFrom('int', 'float', 'bool', 'str');
   const near = fc.tuple(fc.string(), kinds, fc.string()).map(([k, t, v]) => `${k}=${t}:${v}`);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), near), (text) => {
       try {
         expect(text.startsWith(`${parseKeyOverride(text).key}=`)).toBe(true);

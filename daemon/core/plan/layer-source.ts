@@ -78,7 +78,7 @@ function inTurn(
   const pieces: LayerPiece[] = [];
   for (let matrix = 0; matrix < matrices; matrix++) {
     for (const [index, all] of tensors.entries()) {
-      for (let taken = 0; ; ) {
+      for (let taken = 0; ;) {
         const piece = all[next[index] ?? 0];
         // Factors follow their rows.
         if (taken === rows && piece?.rows !== 0) break;

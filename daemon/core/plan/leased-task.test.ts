@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assert, expect, test } from 'vitest';
 import { encodePeerMessage, mostOf } from '../../../proto/peer/peer-codec.ts';
 import {
@@ -79,8 +79,8 @@ test('a lease lists no more output holders than a message allows', () => {
   expect(lease.assemblers).toEqual(assemblers.slice(0, mostOf('Lease', 'assemblers')));
 });
 
-test('a lease read on another machine is the same task, unit by unit', () => {
-  fc.assert(
+test('a lease read on another machine is the same task, unit by unit', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 4 }),
       fc.integer({ min: 1, max: 40 }),

@@ -1,6 +1,6 @@
 /** Goal: outputs lie whole, on machines that have space for them, and on all of those. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { placeOutputs } from './output-placement.ts';
 
@@ -9,8 +9,8 @@ const anyRooms = fc
   .array(fc.nat(300), { maxLength: 6 })
   .map((spaces) => spaces.map((bytes, index) => ({ peer: `machine-${index}`, bytes })));
 
-test('no machine is overfilled, and an output is unplaced only if it fits nowhere', () => {
-  fc.assert(
+test('no machine is overfilled, and an output is unplaced only if it fits nowhere', async () => {
+  await fc.assert(
     fc.property(anyOutputs, anyRooms, (outputs, spaces) => {
       const placed = placeOutputs(outputs, spaces);
       expect(placed).toHaveLength(outputs.length);
@@ -31,8 +31,8 @@ test('no machine is overfilled, and an output is unplaced only if it fits nowher
   );
 });
 
-test('with ample space, loads are balanced to within one output', () => {
-  fc.assert(
+test('with ample space, loads are balanced to within one output', async () => {
+  await fc.assert(
     fc.property(anyOutputs, fc.integer({ min: 1, max: 6 }), (outputs, count) => {
       const spaces = Array.from({ length: count }, (_, index) => {
         return { peer: `machine-${index}`, bytes: 10_000 + index };

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { inTurns } from '../../util/in-turns.ts';
@@ -49,8 +49,8 @@ const anyTensor: fc.Arbitrary<ModelTensor> = fc
   });
 
 // Goal: no row is lost, made twice or cut across experts, and the ranges are the parts in order.
-test('row groups cover every row once, inside one slice, from the right bytes', () => {
-  fc.assert(
+test('row groups cover every row once, inside one slice, from the right bytes', async () => {
+  await fc.assert(
     fc.property(anyTensor, (tensor) => {
       const { columns, rowsPerSlice, slices } = tensorRows(tensor.shape);
       let row = 0;
@@ -264,7 +264,7 @@ test('the rows of an extent are whole blocks of its type', () => {
 });
 
 test('planning lets the event loop run, however many tensors there are', async () => {
-  const [sample] = fc.sample(anyTensor, { seed: 1, numRuns: 1 });
+  const [sample] = await fc.sample(anyTensor, { seed: 1, numRuns: 1 });
   const tensors = Array.from({ length: 500 }, (_, layer) => ({
     ...(sample as ModelTensor),
     name: `blk.${layer}.ffn_up.weight`,

@@ -162,7 +162,7 @@ export interface PlanRequest {
 
 /** Blocks for seconds with a large model; the daemon runs `planning` in turns instead. */
 export function planRun(request: PlanRequest): Plan {
-  for (const steps = planning(request); ; ) {
+  for (const steps = planning(request); ;) {
     const { done, value } = steps.next();
     if (done) return value;
   }

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { blockTypes } from '../gguf/block-types.ts';
 import { estimateData } from './estimate.ts';
@@ -16,8 +16,8 @@ test('padding counts for the bytes and not for the bits per weight', () => {
   expect(estimate.bitsPerWeight).toBe(((102 + 20 + 840) * 8) / 1125);
 });
 
-test("a model of a single type has that type's bits per weight", () => {
-  fc.assert(
+test("a model of a single type has that type's bits per weight", async () => {
+  await fc.assert(
     fc.property(
       fc.constantFrom('Q4_K', 'Q8_0', 'F16', 'IQ1_S'),
       fc.array(fc.tuple(fc.integer({ min: 1, max: 9 }), fc.integer({ min: 1, max: 9 })), {

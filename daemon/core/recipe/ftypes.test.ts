@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { blockTypes } from '../gguf/block-types.ts';
@@ -63,8 +63,8 @@ test('every block type is found by its name, in any case', () => {
   expect(fault.detail.why).toContain('did you mean Q4_K');
 });
 
-test('arbitrary text is parsed or refused, and errors quote only a short excerpt', () => {
-  fc.assert(
+test('arbitrary text is parsed or refused, and errors quote only a short excerpt', async () => {
+  await fc.assert(
     fc.property(fc.string({ maxLength: 5000 }), (text) => {
       if (byName(text)) return;
       const { message } = faultOf(() => parseFtype(text));
@@ -79,8 +79,8 @@ function byName(text: string): boolean {
   );
 }
 
-test('names one edit away are always suggested, nearest first', () => {
-  fc.assert(
+test('names one edit away are always suggested, nearest first', async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(...names), fc.nat(), (name, place) => {
       const cut = place % name.length;
       const typed = name.slice(0, cut) + name.slice(cut + 1);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { PATTERN_CHARACTERS_MAX } from '../../../proto/formats/recipe-file.ts';
@@ -54,8 +54,8 @@ test('compiles thousands of plain patterns, but refuses hundreds with large repe
   expect(codeOf(() => compileOverrides(types('(a{60}){60}', 300), []))).toBe('QD-4104');
 });
 
-test('arbitrary text is parsed or refused with a fault, and parsed overrides round-trip', () => {
-  fc.assert(
+test('arbitrary text is parsed or refused with a fault, and parsed overrides round-trip', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 40 }), (pattern) => {
       const text = `${pattern}=q8_0`;
       if (codeOf(() => parseTensorTypeOption(text)) !== 'no fault') return;

@@ -1,6 +1,6 @@
 /** Goal: it finds what RegExp finds, and ends soon where RegExp does not. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { PatternSearch } from './pattern-search.ts';
 
@@ -47,10 +47,10 @@ const anyText = fc.string({
   maxLength: 5,
 });
 
-test('the pattern search agrees with RegExp', () => {
+test('the pattern search agrees with RegExp', async () => {
   let found = 0;
   let compared = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyPattern, fc.array(anyText, { maxLength: 6 }), (pattern, texts) => {
       let expression: RegExp;
       let search: PatternSearch;

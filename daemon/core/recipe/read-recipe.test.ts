@@ -4,7 +4,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parse, stringify } from 'smol-toml';
 import { expect, test } from 'vitest';
 import { type QuantizeRequest, quantizeRequest } from '../../../proto/requests/requests.ts';
@@ -96,8 +96,8 @@ function turned(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, entry]) => [key, turned(entry)]));
 }
 
-test('recipes round-trip, so different recipes have different digests', () => {
-  fc.assert(
+test('recipes round-trip, so different recipes have different digests', async () => {
+  await fc.assert(
     fc.property(anyRecipe, (recipe) => {
       expect(read(stringify(plainRecipe(recipe)))).toEqual(recipe);
       expect(read(renderRecipe(plainRecipe(recipe)))).toEqual(recipe);
@@ -108,8 +108,8 @@ test('recipes round-trip, so different recipes have different digests', () => {
   );
 });
 
-test('comments and key order do not affect the digest', () => {
-  fc.assert(
+test('comments and key order do not affect the digest', async () => {
+  await fc.assert(
     fc.property(anyRecipe, (recipe) => {
       const text = stringify(turned(plainRecipe(recipe)) as object)
         .split('\n')
@@ -121,8 +121,8 @@ test('comments and key order do not affect the digest', () => {
   );
 });
 
-test('a recipe and its equivalent options have the same digest', () => {
-  fc.assert(
+test('a recipe and its equivalent options have the same digest', async () => {
+  await fc.assert(
     fc.property(anyRecipe, (recipe) => {
       const [first] = recipe.outputs;
       const { calibration } = recipe;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parse } from 'smol-toml';
 import { expect, test } from 'vitest';
 import { linesOf } from './toml-lines.ts';
@@ -36,9 +36,9 @@ const anyText = fc
   );
 
 // Goal: a person who goes to the line finds the key there. Method: every key of random documents.
-test('finds the line of each key', () => {
+test('finds the line of each key', async () => {
   let found = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyText, (text) => {
       const lines = text.split('\n');
       const lineOf = linesOf(text);
@@ -74,9 +74,9 @@ test('finds the first line of each array entry', () => {
   expect(reported('nowhere')).toBeUndefined();
 });
 
-test('scanning invalid TOML does not fail', () => {
+test('scanning invalid TOML does not fail', async () => {
   const pieces = fc.constantFrom('[', ']', '[[', ']]', '{', '}', '=', '"', "'''", '\n', '.', 'a');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pieces, { maxLength: 30 }), (all) => {
       linesOf(all.join(''))(['a', 0]);
     }),

@@ -3,7 +3,7 @@
  * llama.cpp does is compared in golden.test.ts and in cluster-tests/oracle.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
@@ -71,9 +71,9 @@ function typesOf(request: TypeRequest) {
   }
 }
 
-test('every row is whole blocks of its type, or the recipe is refused by name', () => {
+test('every row is whole blocks of its type, or the recipe is refused by name', async () => {
   let assigned = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       const answer = typesOf(request);
       if (typeof answer === 'string') {
@@ -93,8 +93,8 @@ test('every row is whole blocks of its type, or the recipe is refused by name', 
   expect(assigned).toBeGreaterThan(100);
 });
 
-test('a request gives the same types regardless of earlier requests', () => {
-  fc.assert(
+test('a request gives the same types regardless of earlier requests', async () => {
+  await fc.assert(
     fc.property(fc.array(anyRequest, { maxLength: 3 }), (requests) => {
       const once = requests.map(typesOf);
       expect(requests.toReversed().map(typesOf).toReversed()).toEqual(once);

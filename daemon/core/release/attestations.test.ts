@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { encodeAttestation, keepAttestations } from './attestations.ts';
 
@@ -10,8 +10,8 @@ const line = (units: readonly number[], peer = '12D3Koo'): string =>
     signature: new Uint8Array(64),
   });
 
-test('the attestation text does not depend on line order or duplicates', () => {
-  fc.assert(
+test('the attestation text does not depend on line order or duplicates', async () => {
+  await fc.assert(
     fc.property(
       fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }),
       fc.nat(4),

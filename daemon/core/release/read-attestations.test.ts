@@ -1,6 +1,6 @@
 /** Goal: only what a machine has signed passes for its word. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
 import { peerIdOf } from '../membership/peer-id.ts';
@@ -25,9 +25,9 @@ test('reads the units of a signed line', () => {
   expect(units).toEqual([1, 2].map((index) => [made[index - 1]?.unit, `0${index}`.repeat(32)]));
 });
 
-test('a line with a flipped bit is reported by line number', () => {
+test('a line with a flipped bit is reported by line number', async () => {
   const bytes = new TextEncoder().encode(line);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(8 * bytes.length - 1), (bit) => {
       const changed = bytes.slice();
       changed[bit >> 3] = (changed[bit >> 3] ?? 0) ^ (1 << (bit & 7));

@@ -1,6 +1,6 @@
 /** Goal: every layer has one home, every window has work for every machine, and no worker keeps more than it offers. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { HomePlan, RunConditions } from './conditions.ts';
 import {
@@ -120,9 +120,9 @@ test('with the reported shortfall added to one disk, all layers are kept', () =>
   expect([countUnkept(8 + more), countUnkept(7 + more)]).toEqual([1, 2]);
 });
 
-test('stages cover all layers in order, and stay within every disk', () => {
+test('stages cover all layers in order, and stay within every disk', async () => {
   const worker = fc.record({ disk: fc.nat(20), speed: fc.constantFrom(0, 0.2, 1, 4) });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(worker, { minLength: 1, maxLength: 4 }),
       fc.integer({ min: 1, max: 12 }),

@@ -3,7 +3,7 @@
  * Method: random layouts, whose transfers are replayed on a model of the disk; and the layouts of published checkpoints.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import { contains, endOf, totalBytes } from './byte-ranges.ts';
@@ -93,8 +93,8 @@ const layouts = fc.array(fc.array(fc.uniqueArray(fc.nat(7), { maxLength: 2 }), {
   maxLength: 3,
 });
 
-test('a sweep exceeds its space only as far as its windows must', () => {
-  fc.assert(
+test('a sweep exceeds its space only as far as its windows must', async () => {
+  await fc.assert(
     fc.property(layouts, fc.boolean(), fc.nat(12), fc.nat(6), (layout, prefetches, space, kept) => {
       const least = replay(describeSweep(layout, { prefetches, spaceBytes: 0 }));
       const request = describeSweep(layout, {
@@ -111,8 +111,8 @@ test('a sweep exceeds its space only as far as its windows must', () => {
   );
 });
 
-test('with space for the whole shards that are in use, every byte is downloaded once', () => {
-  fc.assert(
+test('with space for the whole shards that are in use, every byte is downloaded once', async () => {
+  await fc.assert(
     fc.property(layouts, (layout) => {
       const bytesAt = (step: number): number =>
         layout
@@ -126,8 +126,8 @@ test('with space for the whole shards that are in use, every byte is downloaded 
   );
 });
 
-test('a resumed sweep finishes every hash that was begun, also without windows', () => {
-  fc.assert(
+test('a resumed sweep finishes every hash that was begun, also without windows', async () => {
+  await fc.assert(
     fc.property(layouts, fc.nat(8), fc.nat(5), (layout, done, count) => {
       const { segments, windows, ...request } = describeSweep(layout, { prefetches: true });
       const hashed = new Map([...segments].map(([file, own]) => [file, count % own.length]));

@@ -5,7 +5,7 @@
  * sums take their time on the links of those elsewhere, one after the other each way.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { Measurement } from './measurement.ts';
@@ -203,8 +203,8 @@ const layersOf = (count: number, changes: Partial<LayerCost> = {}): LayerCost[] 
 
 const anySpeed = fc.constantFrom(0.1, 1, 5, 20, 100);
 
-test('remote machines never slow a run down, however slow their links', () => {
-  fc.assert(
+test('remote machines never slow a run down, however slow their links', async () => {
+  await fc.assert(
     fc.property(
       fc.record({
         layers: fc.integer({ min: 1, max: 10 }),

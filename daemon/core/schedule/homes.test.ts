@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   type HomesRequest,
@@ -152,9 +152,9 @@ test('a slow link is used if the coordinator does not compute', () => {
   expect(placeHomes({ ...request, peers: idle }).unplaced).toBeUndefined();
 });
 
-test('every layer has one home, whatever the links', () => {
+test('every layer has one home, whatever the links', async () => {
   const links = fc.array(fc.integer({ min: 1e5, max: 1e10 }), { maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(links, fc.integer({ min: 0, max: 1e6 }), (speeds, tokens) => {
       const { stages } = placeHomes(requestOf(speeds, tokens));
       expect([0, ...stages.map(({ to }) => to)]).toEqual([...stages.map(({ from }) => from), 24]);

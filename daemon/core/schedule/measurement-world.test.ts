@@ -1,6 +1,6 @@
 /** @module-tag long */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Measurement } from './measurement.ts';
 import type {
@@ -336,8 +336,8 @@ const peer = (name: string, offer: Partial<MeasuringPeer> = {}): MeasuringPeer =
 
 // Goal: whoever dies, joins, declines or repeats itself, every sum is stored for the chunks that are
 // good, computed from the tokens on, and nobody is given more than it takes or reads what is gone.
-test('a measurement ends with all sums of the right chunks, whatever happens', () => {
-  fc.assert(
+test('a measurement ends with all sums of the right chunks, whatever happens', async () => {
+  await fc.assert(
     fc.property(
       anyPlan,
       fc.record({
@@ -386,8 +386,8 @@ test('a measurement ends with all sums of the right chunks, whatever happens', (
 });
 
 // Goal: work is repeated only where it was lost. Method: the false world notes who runs what.
-test('nothing runs twice unless a peer is lost, despite joins and late events', () => {
-  fc.assert(
+test('nothing runs twice unless a peer is lost, despite joins and late events', async () => {
+  await fc.assert(
     fc.property(anyPlan, fc.nat({ max: 4 }), fc.integer(), (plan, peers, seed) => {
       const world = new World(plan, { ...calm, isUnruly: true, choose: rngOf(seed) });
       world.join(...Array.from({ length: peers + 1 }, (_, index) => peer(`p${index}`)));
@@ -403,9 +403,9 @@ test('nothing runs twice unless a peer is lost, despite joins and late events', 
   );
 });
 
-test("losing a peer repeats only that peer's work", () => {
+test("losing a peer repeats only that peer's work", async () => {
   let replays = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       anyPlan,
       fc.integer({ min: 2, max: 5 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { UnitId } from '../ids/unit-id.ts';
@@ -43,10 +43,10 @@ function place(tasks: Task[], offers: PeerOffer[], held: Record<string, number[]
   return { ...placed, of: (peer: string) => placed.tasks.get(peer) ?? [] };
 }
 
-test('no peer is overfilled, and no task waits while a peer has space for it', () => {
+test('no peer is overfilled, and no task waits while a peer has space for it', async () => {
   const anyTasks = fc.array(fc.integer({ min: 1, max: 8 }), { minLength: 1, maxLength: 40 });
   const anyOffer = fc.record({ speed: fc.nat({ max: 9 }), diskBytes: fc.nat({ max: 60 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(anyTasks, fc.array(anyOffer, { maxLength: 5 }), (sizes, wishes) => {
       const offers = wishes.map((wish, at) => offer(`p${at}`, wish));
       const { of, unplaced } = place(

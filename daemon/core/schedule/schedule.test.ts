@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { layoutGguf } from '../gguf/layout.ts';
@@ -177,25 +177,21 @@ function fateOfSeal(world: World, output: number): ScheduleEvent[] {
 
 // Goal: whatever order things happen in, whoever dies and whatever the disk loses, every output is
 // sealed once and only when the world's own account says that all its extents are on disk.
-test('every extent is stored before its output is sealed, under any order of events', () => {
-  fc.assert(
-    fc.property(
-      fc.integer({ min: 1, max: 12 }),
-      fc.infiniteStream(fc.nat()),
-      (tensors, numbers) => {
-        const world: World = {
-          plan: samplePlan(tensors),
-          choose: (count) => (numbers.next().value as number) % count,
-          disk: new Set(),
-          sealed: new Set(),
-          finished: false,
-          drained: false,
-        };
-        play(world, 3000);
-        expect(world.finished).toBe(true);
-        expect(world.sealed.size).toBe(2);
-      },
-    ),
+test('every extent is stored before its output is sealed, under any order of events', async () => {
+  await fc.assert(
+    fc.property(fc.integer({ min: 1, max: 12 }), fc.iterator(fc.nat()), (tensors, numbers) => {
+      const world: World = {
+        plan: samplePlan(tensors),
+        choose: (count) => (numbers.next().value as number) % count,
+        disk: new Set(),
+        sealed: new Set(),
+        finished: false,
+        drained: false,
+      };
+      play(world, 3000);
+      expect(world.finished).toBe(true);
+      expect(world.sealed.size).toBe(2);
+    }),
     { numRuns: sampleCount(300, 75) },
   );
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { placeStages, type Stage, type StagePeer, type StageRequest } from './stages.ts';
 
@@ -59,8 +59,8 @@ const bytesOf = ({ layers }: StageRequest, from: number, to: number): number =>
 const workOf = ({ layers }: StageRequest, from: number, to: number): number =>
   sum(layers.slice(from, to).map(({ multiplications }) => multiplications));
 
-test('stages are contiguous, split at allowed boundaries, use each peer once and fit its disk', () => {
-  fc.assert(
+test('stages are contiguous, split at allowed boundaries, use each peer once and fit its disk', async () => {
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       const { stages, unplaced } = placeStages(request);
       let next = 0;
@@ -105,8 +105,8 @@ function tryAll(
   return best;
 }
 
-test('placement matches an exhaustive search in layers covered and slowest stage', () => {
-  fc.assert(
+test('placement matches an exhaustive search in layers covered and slowest stage', async () => {
+  await fc.assert(
     fc.property(anyRequest, (any) => {
       const peers = any.peers.slice(0, 4).map((peer) => ({ ...peer, holds: () => false }));
       const request = { ...any, peers, replicas: 1 };

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Lease } from './group-progress.ts';
 import { type OfferedPace, Throughputs } from './throughput.ts';
@@ -23,11 +23,11 @@ function judged(aSeconds: readonly number[], bSeconds: readonly number[]): Throu
 }
 
 // Goal: who is slow is told by work a time beside the offer, whatever the offers and the layers are.
-test("a peer is slow if it stays below a quarter of the fastest peer's throughput", () => {
+test("a peer is slow if it stays below a quarter of the fastest peer's throughput", async () => {
   const anyNumber = fc.integer({ min: 1, max: 30 });
   // Of exactly four the last bit would decide.
   const anyTimes = anyNumber.filter((times) => times !== 4);
-  fc.assert(
+  await fc.assert(
     fc.property(
       anyNumber,
       anyNumber,

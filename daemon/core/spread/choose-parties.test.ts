@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type Candidate, nextStep, type OpenRun } from './choose-parties.ts';
 import { verdictOf } from './verdict.ts';
@@ -117,7 +117,7 @@ test('a redundant machine moves to a run that needs it', () => {
   expect(nextStep(withSlowMember(pair))).toBeUndefined();
 });
 
-test('scheduling terminates, and never gives a machine two runs', () => {
+test('scheduling terminates, and never gives a machine two runs', async () => {
   const seconds = fc.integer({ min: 1, max: 400 });
   const machine = fc.record({
     owner: fc.constantFrom(undefined, 'x', 'y', 'z'),
@@ -145,7 +145,7 @@ test('scheduling terminates, and never gives a machine two runs', () => {
     }
     return false;
   });
-  fc.assert(settles, { numRuns: 500 });
+  await fc.assert(settles, { numRuns: 500 });
 });
 
 test('a result needs guests of two invites or a trusted machine, and a guest majority settles no dispute', () => {

@@ -58,7 +58,7 @@ export class Offloading {
   /** Runs `work` until none of its sums depends on a withdrawn attestation, then discards the attestations. */
   async carry(work: () => Promise<void>): Promise<void> {
     const { ledger } = this.ports.guestAccess;
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       try {
         await work();
         isDone = true;

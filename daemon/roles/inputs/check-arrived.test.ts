@@ -3,7 +3,7 @@
  * Method: tensors of random bytes in one file, with zeros in the places of either.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { Source } from '../../ports/index.ts';
@@ -44,7 +44,7 @@ test('refuses a zero-filled hole at the end of the file or over the start of a m
       .tuple(fc.integer({ min: least, max: most }), fc.integer({ min: 64, max: ROW_BYTES - 64 }))
       .map(([row, byte]) => HEADER_BYTES + row * ROW_BYTES + byte);
   await fc.assert(
-    fc.asyncProperty(anyByte(0, 299), anyByte(430, 1100), async (from, to) => {
+    fc.property(anyByte(0, 299), anyByte(430, 1100), async (from, to) => {
       await expect(check(from, to)).rejects.toThrow(/QD-2115.*tensor t0/);
       await expect(check(to, end)).rejects.toThrow(/QD-2115.*tensor t5/);
     }),

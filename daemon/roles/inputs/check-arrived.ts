@@ -138,7 +138,7 @@ async function zeroPlaces(places: readonly Place[], read: Read): Promise<number[
 
 /** The start of the zeros around `offset`, at least `least`. */
 async function zerosFrom(offset: number, least: number, read: Read): Promise<number> {
-  for (let from = offset; from > least; ) {
+  for (let from = offset; from > least;) {
     const step = Math.min(STEP_BYTES, from - least);
     const bytes = await read(from - step, step);
     if (!isZero(bytes)) return from - step + bytes.findLastIndex((byte) => byte !== 0) + 1;
@@ -149,7 +149,7 @@ async function zerosFrom(offset: number, least: number, read: Read): Promise<num
 
 /** The end of the zeros, at most `most`. */
 async function zerosTo(offset: number, most: number, read: Read): Promise<number> {
-  for (let to = offset; to < most; ) {
+  for (let to = offset; to < most;) {
     const bytes = await read(to, Math.min(STEP_BYTES, most - to));
     if (!isZero(bytes)) return to + bytes.findIndex((byte) => byte !== 0);
     to += bytes.length;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest, fileOf, smallGguf } from '../../../cluster-tests/damage/any-gguf.ts';
 import { FaultError } from '../../../proto/fault.ts';
@@ -42,7 +42,7 @@ const architecture: KeyValue = {
 // Goal: a report is JSON and says of a file what its layout says. Method: any GGUF, through JSON.
 test('the report of a GGUF survives JSON and agrees with the layout', async () => {
   await fc.assert(
-    fc.asyncProperty(anyRequest, async (request) => {
+    fc.property(anyRequest, async (request) => {
       const layout = layoutGguf(request);
       const report = await inspectFile(inMemory(fileOf(layout)), 'm.gguf');
       // JSON has no -0; nothing else may change.

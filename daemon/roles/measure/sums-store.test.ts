@@ -4,7 +4,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { finishGram, sumsKernels } from '../../../cluster-tests/reference/finish-gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
@@ -99,7 +99,7 @@ test('Gram matrices are added in the order of their groups, however they arrive 
   const terms = [2 ** 24, 1, -(2 ** 24), 3, 2 ** 25, 1, 1];
   const groups = [...terms.keys()];
   const orders = fc.shuffledSubarray(groups, { minLength: groups.length });
-  const adds = fc.asyncProperty(orders, async (order) => {
+  const adds = fc.property(orders, async (order) => {
     const files = new Files();
     const store = await SumsStore.open(files, layers, ports);
     for (const group of order) {
@@ -138,7 +138,7 @@ test('the stored sums do not depend on order, merging, restarts or lost deletion
     { minLength: 2 * GROUPS },
   );
   await fc.assert(
-    fc.asyncProperty(anyOrder, fc.nat(12), fc.nat(23), async (order, lost, restart) => {
+    fc.property(anyOrder, fc.nat(12), fc.nat(23), async (order, lost, restart) => {
       const files = new Files();
       let store = await SumsStore.open(files, statistics, ports);
       for (const [index, [layer, group]] of order.entries()) {

@@ -1,6 +1,6 @@
 /** Goal: what is planned fits into what is offered, and nothing is refused that would fit. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import {
@@ -39,8 +39,8 @@ function heldBytes(sizes: UbatchSizes, ubatch: number, slice: number): number {
   return UBATCHES_IN_MEMORY * ubatch * sizes.stateBytes + sizes.scratchBytes(slice) + sums;
 }
 
-test('a plan stays within the memory limit, and is refused only if it cannot fit', () => {
-  fc.assert(
+test('a plan stays within the memory limit, and is refused only if it cannot fit', async () => {
+  await fc.assert(
     fc.property(anySizes, (sizes) => {
       try {
         const { waveChunks, sliceChunks, scratchBytes } = planUbatches(sizes);
@@ -96,8 +96,8 @@ test('without --ram, a large layer takes what it needs, up to what the machine h
   expect(() => sliceWith(311 * MIB)).toThrow('QD-5301');
 });
 
-test('three overlapping passes stay within --ram together', () => {
-  fc.assert(
+test('three overlapping passes stay within --ram together', async () => {
+  await fc.assert(
     fc.property(anySizes, (sizes) => {
       const plan = () =>
         planUbatches({ ...sizes, ...passMemory(sizes, true), ubatchChunksMax: 16 });

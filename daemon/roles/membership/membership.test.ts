@@ -3,7 +3,7 @@
  * learns nothing. Method: the real roles and signatures over a store in memory that may fail.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { codeOfEnd } from '../../../cluster-tests/support/fault-code.ts';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
@@ -142,7 +142,7 @@ describe('joining', () => {
     expect(stolen).toMatchObject({ kind: 'refused', code: 'QD-8211' });
     const PROVEN_BYTES = 1 + 8 + 16 + 32;
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.integer({ min: 1, max: PROVEN_BYTES - 1 }),
         fc.integer({ min: 1, max: 255 }),
         async (at, flip) => {

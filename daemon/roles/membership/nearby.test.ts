@@ -3,7 +3,7 @@
  * and a coordinator joined by calls, and a clock that is turned by hand.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { cryptography } from '../../adapters/disk/cryptography.ts';
@@ -104,7 +104,7 @@ test('the token is sent only after both sides have approved', async () => {
   nearby.close();
 });
 
-test('a token is accepted only from an approved peer, under any sequence of requests', () => {
+test('a token is accepted only from an approved peer, under any sequence of requests', async () => {
   const anyRing = fc.record({
     from: fc.constantFrom(coordinator, stranger),
     request: fc.oneof(
@@ -115,7 +115,7 @@ test('a token is accepted only from an approved peer, under any sequence of requ
     ),
     approves: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyRing, { maxLength: 20 }), (rings) => {
       const clock = new HandClock();
       const { lobby, tokens, answers } = pair(clock);

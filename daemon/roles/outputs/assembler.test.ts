@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
 import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
@@ -96,7 +96,7 @@ async function assemble({ output, extents }: Made, change?: (file: OutputFile) =
 
 test('the read-back digest matches the sealed file', async () => {
   await fc.assert(
-    fc.asyncProperty(anyOutput, async (made) => {
+    fc.property(anyOutput, async (made) => {
       const { assembler, path, close } = await assemble(made);
       let bytes = 0;
       const lost = await assembler.verify((more) => {
@@ -115,33 +115,28 @@ test('the read-back digest matches the sealed file', async () => {
 
 test('a corrupt byte invalidates its extent, or is repaired if it is outside all extents', async () => {
   await fc.assert(
-    fc.asyncProperty(
-      anyOutput,
-      fc.nat(),
-      fc.integer({ min: 1, max: 255 }),
-      async (made, at, by) => {
-        const { assembler, path, close } = await assemble(made);
-        const { output, extents, expected } = made;
-        const place = at % expected.length;
-        const bytes = Buffer.from(expected);
-        bytes[place] = (bytes[place] ?? 0) ^ by;
-        writeFileSync(`${path}.part`, bytes);
-        const hit = output.extents.findIndex(
-          (extent) => place >= extent.offset && place < extent.offset + extent.bytes,
-        );
-        expect(await assembler.verify(() => undefined, signal)).toEqual(hit === -1 ? [] : [hit]);
-        if (hit !== -1) {
-          const again = extents[hit] ?? new Uint8Array(0);
-          expect(assembler.hasExtent(hit)).toBe(false);
-          await assembler.write(hit, again, sha256(again));
-          await assembler.commit();
-          expect(await assembler.verify(() => undefined, signal)).toEqual([]);
-        }
-        expect(await assembler.seal()).toBe(Buffer.from(sha256(expected)).toString('hex'));
-        expect(readFileSync(path).equals(expected)).toBe(true);
-        await close();
-      },
-    ),
+    fc.property(anyOutput, fc.nat(), fc.integer({ min: 1, max: 255 }), async (made, at, by) => {
+      const { assembler, path, close } = await assemble(made);
+      const { output, extents, expected } = made;
+      const place = at % expected.length;
+      const bytes = Buffer.from(expected);
+      bytes[place] = (bytes[place] ?? 0) ^ by;
+      writeFileSync(`${path}.part`, bytes);
+      const hit = output.extents.findIndex(
+        (extent) => place >= extent.offset && place < extent.offset + extent.bytes,
+      );
+      expect(await assembler.verify(() => undefined, signal)).toEqual(hit === -1 ? [] : [hit]);
+      if (hit !== -1) {
+        const again = extents[hit] ?? new Uint8Array(0);
+        expect(assembler.hasExtent(hit)).toBe(false);
+        await assembler.write(hit, again, sha256(again));
+        await assembler.commit();
+        expect(await assembler.verify(() => undefined, signal)).toEqual([]);
+      }
+      expect(await assembler.seal()).toBe(Buffer.from(sha256(expected)).toString('hex'));
+      expect(readFileSync(path).equals(expected)).toBe(true);
+      await close();
+    }),
     { numRuns: 40 },
   );
 });
@@ -156,7 +151,7 @@ async function sumOf(bytes: Uint8Array): Promise<Uint8Array> {
 // of the extents at a time, read ahead after each; a byte that is changed before it is read.
 test('blocks that were read ahead are not read again, and are checked all the same', async () => {
   await fc.assert(
-    fc.asyncProperty(anyOutput, fc.nat(), fc.boolean(), async (made, at, hasSums) => {
+    fc.property(anyOutput, fc.nat(), fc.boolean(), async (made, at, hasSums) => {
       const path = mkdtempSync(join(scratch, 'out-'));
       const directory = await openOutputDirectory(path, kernels);
       const { output, extents, expected } = made;

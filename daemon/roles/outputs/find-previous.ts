@@ -55,7 +55,7 @@ export async function readHeader(
   file: PeekedOutput,
   name: string,
 ): Promise<{ readonly header: Uint8Array; readonly gguf: GgufFile } | undefined> {
-  for (let bytes = FIRST_READ_BYTES; ; ) {
+  for (let bytes = FIRST_READ_BYTES; ;) {
     const prefix = new Uint8Array(Math.min(bytes, file.bytes));
     await file.read(0, prefix);
     try {

@@ -6,7 +6,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { hashInPieces } from '../../../cluster-tests/support/hub/chain-hash.ts';
 import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer/peer-messages.ts';
@@ -215,7 +215,7 @@ const readerOf = (files: ReadonlyMap<string, Uint8Array>): OriginReader => ({
 
 test("the hash chain matches each file's digest for any split, holders and order", async () => {
   await fc.assert(
-    fc.asyncProperty(anyCase, async (each) => {
+    fc.property(anyCase, async (each) => {
       const { ended, proof, mine } = await play(each, readerOf(each.files));
       await ended;
       // What nobody kept was fetched to be hashed, and is not kept either.
@@ -230,7 +230,7 @@ test("the hash chain matches each file's digest for any split, holders and order
 
 test('one wrong bit on any machine gets the file reported and dropped everywhere', async () => {
   await fc.assert(
-    fc.asyncProperty(anyCase, fc.nat(), async (each, at) => {
+    fc.property(anyCase, fc.nat(), async (each, at) => {
       const wrong = each.cuts[at % each.cuts.length] as Boundary;
       const right = readerOf(each.files);
       let isFlipped = false;

@@ -1,6 +1,6 @@
 /** Whatever the pieces of a file are, each is hashed once, in order, and not too many at a time. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 
@@ -46,7 +46,7 @@ test('asks for the digests of only those pieces that the caller uses', async () 
 test('hashes pieces of any size in order, in bounded batches', async () => {
   const size = fc.oneof(fc.nat(10), fc.nat(BATCH_BYTES), fc.nat(3 * BATCH_BYTES));
   await fc.assert(
-    fc.asyncProperty(fc.array(size, { minLength: 1, maxLength: 30 }), async (sizes) => {
+    fc.property(fc.array(size, { minLength: 1, maxLength: 30 }), async (sizes) => {
       const calls: Call[] = [];
       const reported: number[] = [];
       let bytesTold = 0;

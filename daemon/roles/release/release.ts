@@ -101,7 +101,7 @@ async function findBatch(
 ): Promise<number> {
   const updating = context.updating && { ...context.updating, onPlanned: () => true };
   const quiet = { ...context, updating, report: () => undefined };
-  for (let batch = Number.MAX_SAFE_INTEGER; ; ) {
+  for (let batch = Number.MAX_SAFE_INTEGER; ;) {
     const { entries, fits } = await withProducer(
       { ...asked, dryRun: true },
       ports,

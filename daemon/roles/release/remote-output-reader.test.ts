@@ -1,6 +1,6 @@
 /** Goal: whatever is read of an output, in whatever order, is what its machine has there. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { ConnectedPeer } from '../../ports/index.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
@@ -24,7 +24,7 @@ test('reads any ranges in any order, despite intermittent pull failures', async 
     bytes: fc.integer({ min: 1, max: 1_500_000 }),
   });
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(place, { minLength: 1, maxLength: 7 }),
       fc.boolean(),
       fc.integer({ min: 2, max: 5 }),

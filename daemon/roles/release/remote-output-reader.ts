@@ -63,7 +63,7 @@ export class RemoteOutputReader {
    * @throws FaultError remoteOutputOffline
    */
   async read(offset: number, into: Uint8Array, signal: AbortSignal): Promise<void> {
-    for (let done = 0; done < into.length; ) {
+    for (let done = 0; done < into.length;) {
       const window = await this.#windowAt(offset + done, signal);
       const from = offset + done - window.offset;
       const part = window.bytes.subarray(from, from + into.length - done);

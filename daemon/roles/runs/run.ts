@@ -259,7 +259,7 @@ async function quantizeRest(
   if (isLeftToSeal && !early) return;
   const blocks = new WindowBlocks(request, async () => imatrix);
   if (isLeftToSeal && early) return await runTasks({ windows: early, homes }, [blocks]);
-  for (let sweeps = 0; windows.all.some((window) => blocks.needs(window)); ) {
+  for (let sweeps = 0; windows.all.some((window) => blocks.needs(window));) {
     if (sweeps === SWEEPS_MAX) throw new FaultError(blocksLost);
     // Gram matrices that have been deleted are computed again.
     const lacksGram = !calibrator?.hasAllGram && windows.all.some((each) => blocks.needsGram(each));

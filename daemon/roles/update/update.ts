@@ -71,7 +71,7 @@ export async function addBatches(
     overwrite: false,
     confirmed: true,
   };
-  for (let left = first.dryRun ? [] : entries; left.length > 0; ) {
+  for (let left = first.dryRun ? [] : entries; left.length > 0;) {
     const batch = { entries: left, replacesFiles: overwrite };
     left = (await updateOnce(request, batch, ports, report, drain)).postponed;
   }

@@ -1,6 +1,6 @@
 /** Goal: nothing in a release can change without being named, and what is right is never blamed. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import {
@@ -131,7 +131,7 @@ describe('a flipped bit', () => {
       }),
     );
     await fc.assert(
-      fc.asyncProperty(anyBit, async ({ file, byte, bit }) => {
+      fc.property(anyBit, async ({ file, byte, bit }) => {
         const { code, faults } = await verify(changed(file, (bytes) => flipped(bytes, byte, bit)));
         expect(code).toBe('QD-6501');
         // What is said of a lockfile is said by the signature beside it, too.
@@ -344,7 +344,7 @@ describe('a signed but malicious lockfile', () => {
   test('is refused if truncated anywhere', async () => {
     const bytes = whole.get(LOCK_FILE) ?? new Uint8Array(0);
     await fc.assert(
-      fc.asyncProperty(fc.nat(bytes.length - 3), async (length) => {
+      fc.property(fc.nat(bytes.length - 3), async (length) => {
         const files = new Map(whole);
         putLock(files, bytes.slice(0, length));
         const { faults } = await verify(files);

@@ -20,7 +20,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { codeOfEnd } from '../../../../cluster-tests/support/fault-code.ts';
 import { SourceModified, SourceTouched } from '../../../../proto/source-changed.ts';
@@ -80,7 +80,7 @@ test('reads any byte range of a file correctly', async () => {
   await writeFile(join(dir, 'a'), bytes);
   const source = await openDir();
   await fc.assert(
-    fc.asyncProperty(fc.nat({ max: 5100 }), fc.nat({ max: 5100 }), async (offset, length) => {
+    fc.property(fc.nat({ max: 5100 }), fc.nat({ max: 5100 }), async (offset, length) => {
       const into = new Uint8Array(length);
       const code = await codeOfEnd(source.read('a', offset, into));
       if (offset + length > bytes.length) expect(code).toBe('QD-6207');

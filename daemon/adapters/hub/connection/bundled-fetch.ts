@@ -1,4 +1,4 @@
-/** `fetch` from the bundled undici. On macOS, the one in some releases of Node 24 can throw an uncatchable EINVAL. */
+/** `fetch` from the bundled undici. On macOS, the one in some releases of Node can throw an uncatchable EINVAL. */
 
 import type { SecureContext } from 'node:tls';
 import type { Dispatcher } from 'undici';

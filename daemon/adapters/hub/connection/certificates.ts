@@ -2,16 +2,9 @@
 
 import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import tls from 'node:tls';
+import { getCACertificates } from 'node:tls';
 import { namesIn } from '../../disk/file-access.ts';
 
-// Where Debian, Red Hat, SUSE and Alpine keep the system's store, which Node 20 cannot read itself.
-const SYSTEM_BUNDLES = [
-  '/etc/ssl/certs/ca-certificates.crt',
-  '/etc/pki/tls/certs/ca-bundle.crt',
-  '/etc/ssl/ca-bundle.pem',
-  '/etc/ssl/cert.pem',
-];
 // A bundle of all public authorities takes 300 KB, and a folder of them has 300 files.
 const FILE_BYTES_MAX = 8 << 20;
 const FILES_MAX = 2000;
@@ -22,20 +15,15 @@ const CERTIFICATE = /-----BEGIN ((?:TRUSTED )?CERTIFICATE)-----[^-]+-----END \1-
  * @returns each certificate once
  */
 export async function readAuthorities(paths: readonly string[]): Promise<string[]> {
-  const texts = [...nodeAuthorities()];
+  const texts = [...getCACertificates('default'), ...getCACertificates('system')];
   const { NODE_EXTRA_CA_CERTS: extra = '' } = process.env;
-  for (const path of new Set([...paths, extra, ...SYSTEM_BUNDLES])) {
+  for (const path of new Set([...paths, extra])) {
     const names = (await namesIn(path)).slice(0, FILES_MAX);
     for (const file of [path, ...names.map((name) => join(path, name))]) {
       texts.push(await readSmallFile(file).catch(() => ''));
     }
   }
   return [...new Set(texts.flatMap((text) => text.match(CERTIFICATE) ?? []))];
-}
-
-function nodeAuthorities(): readonly string[] {
-  const { getCACertificates: list } = tls as { getCACertificates?: (store: string) => string[] };
-  return list === undefined ? tls.rootCertificates : [...list('default'), ...list('system')];
 }
 
 async function readSmallFile(path: string): Promise<string> {

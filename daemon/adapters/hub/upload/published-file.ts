@@ -34,7 +34,7 @@ export class HubReleaseFile implements ReleaseFile {
     this.#sequence = { start, end };
     if (offset - start < SEQUENTIAL_BYTES_MIN || end > this.bytes)
       return await readInto(this.#repository, this.#file, offset, into, this.#signal);
-    for (let at = offset; at < end; ) {
+    for (let at = offset; at < end;) {
       const block = await this.#readBlock(Math.floor(at / BLOCK_BYTES));
       const part = block.subarray(at % BLOCK_BYTES).subarray(0, end - at);
       into.set(part, at - offset);
@@ -48,7 +48,7 @@ export class HubReleaseFile implements ReleaseFile {
     let at = offset;
     for (const length of lengths) {
       const piece = createHash('sha256');
-      for (const end = at + length; at < end; ) {
+      for (const end = at + length; at < end;) {
         const part = new Uint8Array(Math.min(BLOCK_BYTES, end - at));
         await this.read(at, part);
         piece.update(part);

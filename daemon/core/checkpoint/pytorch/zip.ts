@@ -76,7 +76,7 @@ export function findDirectory({ file, bytes: size }: SourceFile, tail: Uint8Arra
 export function parseDirectory(file: string, directory: Uint8Array): Map<string, ZipEntry> {
   const int = integersOf(file, directory);
   const entries = new Map<string, ZipEntry>();
-  for (let at = 0; at < directory.length; ) {
+  for (let at = 0; at < directory.length;) {
     if (int(at, 4) !== DIRECTORY_ENTRY) damaged(file, 'the directory of its archive is invalid');
     const isEncrypted = int(at + 8, 2) % 2 === 1;
     if (isEncrypted || int(at + 10, 2) !== 0) {

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readCheckpoint } from '../../../../cluster-tests/damage/checkpoint-directory.ts';
 import { fakeGemma4, published } from '../../../../cluster-tests/damage/fake-checkpoint.ts';
@@ -200,8 +200,8 @@ describe('tensors', () => {
 
   // Goal: nothing is dropped or doubted silently. Method: spoil one tensor, any one.
   const anyModel = fc.constantFrom(...names);
-  test('a missing tensor is named', () => {
-    fc.assert(
+  test('a missing tensor is named', async () => {
+    await fc.assert(
       fc.property(anyModel, fc.nat(), (name, pick) => {
         const all = list(fixtures[name]);
         const gone = all[pick % all.length];
@@ -219,8 +219,8 @@ describe('tensors', () => {
       }),
     );
   });
-  test('a tensor with the wrong shape is reported with both shapes', () => {
-    fc.assert(
+  test('a tensor with the wrong shape is reported with both shapes', async () => {
+    await fc.assert(
       fc.property(
         anyModel,
         fc.nat(),
@@ -239,8 +239,8 @@ describe('tensors', () => {
       ),
     );
   });
-  test('a tensor that is not understood is named', () => {
-    fc.assert(
+  test('a tensor that is not understood is named', async () => {
+    await fc.assert(
       fc.property(anyModel, fc.string({ minLength: 1 }), (name, suffix) => {
         const all = list(fixtures[name]);
         const [one] = all;
@@ -252,10 +252,10 @@ describe('tensors', () => {
       }),
     );
   });
-  test('reordering the checkpoint changes only the order of the tensors', () => {
+  test('reordering the checkpoint changes only the order of the tensors', async () => {
     const bare = (model: Model) => new Map(model.tensors.map((one) => [one.name, one]));
     const straight = bare(describeModel(moe, 'x'));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.shuffledSubarray(list(moe), { minLength: moe.tensors.size }), (shuffled) => {
         const model = describeModel(withTensors(moe, shuffled), 'x');
         expect(bare(model)).toEqual(straight);

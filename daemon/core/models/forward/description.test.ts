@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../../proto/fault.ts';
 import type { SourceTensor } from '../../checkpoint/checkpoint.ts';
@@ -52,14 +52,14 @@ test('tensors of a GGUF are described one by one, and lie inside its file', () =
     expect(() => decode(change), JSON.stringify(change)).toThrow(FaultError);
 });
 
-test('decoding a damaged description throws only FaultError', () => {
+test('decoding a damaged description throws only FaultError', async () => {
   const whole = described();
   const anyDamage = fc.record({
     at: fc.nat(whole.length - 1),
     byte: fc.nat(255),
     cut: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(anyDamage, ({ at, byte, cut }) => {
       const damaged = whole.slice(0, cut ? at : whole.length);
       if (!cut) damaged[at] = byte;

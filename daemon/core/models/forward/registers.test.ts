@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Layer, Operation } from '../forward.ts';
 import { planRegisters, registersOf } from './registers.ts';
@@ -48,8 +48,8 @@ function liveTogether(layer: Layer, a: string, b: string): boolean {
 
 // Goal: nothing is overwritten that is still wanted, and every register that is used has a place.
 // Method: random lists of operations; whether two live together is looked up operation by operation.
-test('registers that are alive at the same time never overlap', () => {
-  fc.assert(
+test('registers that are alive at the same time never overlap', async () => {
+  await fc.assert(
     fc.property(anyLayer, (layer) => {
       const { places, width } = planRegisters(layer);
       const used = names.filter((name) =>

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { frequenciesOf, ln, ropeAnglesOf } from './rope-angles.ts';
 
@@ -15,9 +15,9 @@ const anyWidth = fc.integer({ min: 1, max: 300 }).map((pairs) => 2 * pairs);
 // Goal: the own steps compute the functions they are named after. Method: those of the machine's
 // library, whose own error is about one unit in the last place.
 describe('agreement with Math', () => {
-  test('logarithms match', () => {
+  test('logarithms match', async () => {
     const anyPositive = fc.double({ min: 1e-300, max: 1e300, noNaN: true });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(anyPositive, fc.double({ min: 0.5, max: 2, noNaN: true })), (x) => {
         if (x === 1) return;
         expect(unitsApart(ln(x), Math.log(x)), String(x)).toBeLessThan(2);
@@ -27,8 +27,8 @@ describe('agreement with Math', () => {
     expect(ln(1)).toBe(0);
   });
 
-  test('frequencies match', () => {
-    fc.assert(
+  test('frequencies match', async () => {
+    await fc.assert(
       fc.property(anyBase, anyWidth, (base, width) => {
         frequenciesOf({ width, base }).forEach((frequency, pair) => {
           // The library rounds the exponent: powers of two make it exact, others cost some units.
@@ -59,8 +59,8 @@ describe('agreement with Math', () => {
     expect(different).toBe(0);
   });
 
-  test('angles match at the longest context', () => {
-    fc.assert(
+  test('angles match at the longest context', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 262_143 }), (position) => {
         const { cosine, sine } = ropeAnglesOf({ width: 2, base: position }, 2);
         // The only pair turns by 1 a position.

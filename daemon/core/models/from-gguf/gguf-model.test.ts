@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   anyRequest,
@@ -34,8 +34,8 @@ const describeKeys = (entries: Readonly<Record<string, MetadataValue>>): Model =
   describeGguf([partOf({ metadata: keys(entries), tensors: [] })]);
 
 // Goal: what a GGUF says and holds comes through. Method: any file, described and laid out again.
-test('keys keep their order and bytes, and tensors their offsets', () => {
-  fc.assert(
+test('keys keep their order and bytes, and tensors their offsets', async () => {
+  await fc.assert(
     fc.property(anyRequest, (request) => {
       const { general, tensors } = describeGguf([partOf(request)]);
       const kept = request.metadata.filter(
@@ -107,8 +107,8 @@ test.each([
   expect(fileStem(describeKeys({ 'general.name': text(name) }))).toBe(stem);
 });
 
-test('the derived name is always a valid file name', () => {
-  fc.assert(
+test('the derived name is always a valid file name', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (name) => {
       const stem = fileStem({ ...describeKeys({}), general: keys({ 'general.name': text(name) }) });
       expect(stem).toMatch(/^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/);
@@ -125,7 +125,7 @@ function layered(numbers: readonly number[], entries = {}): Model {
 }
 
 // Goal: the layers that stay follow one another. Method: any number of layers, any of them dropped.
-test('layers are renumbered without a gap', () => {
+test('layers are renumbered without a gap', async () => {
   const anyChoice = fc
     .integer({ min: 2, max: 40 })
     .chain((layers) =>
@@ -134,7 +134,7 @@ test('layers are renumbered without a gap', () => {
         fc.uniqueArray(fc.nat({ max: layers - 1 }), { minLength: 1, maxLength: layers - 1 }),
       ),
     );
-  fc.assert(
+  await fc.assert(
     fc.property(anyChoice, ([layers, dropped]) => {
       const numbers = Array.from({ length: layers }, (_, layer) => layer);
       const model = pruneLayers(layered(numbers), dropped);

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readCheckpoint } from '../../../../cluster-tests/damage/checkpoint-directory.ts';
 import { FaultError } from '../../../../proto/fault.ts';
@@ -171,9 +171,9 @@ describe('merges', () => {
 
 describe('token ids', () => {
   // Goal: ids are a permutation of 0..n-1 or refused. Method: give one token any other id.
-  test('any wrong id is refused', () => {
+  test('any wrong id is refused', async () => {
     const texts = Object.keys(object(fixtureVocab));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...texts), fc.integer({ min: -5, max: 400 }), (text, id) => {
         fc.pre(object(fixtureVocab)[text] !== id);
         expect(['QD-2206', 'QD-2402', 'QD-2403']).toContain(codeOf(withVocab({ [text]: id })));

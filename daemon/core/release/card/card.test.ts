@@ -1,5 +1,5 @@
 import { parseGGUFQuantLabel } from '@huggingface/gguf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parseDocument } from 'yaml';
 import { HOSTILE, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
@@ -156,7 +156,7 @@ test('scores determine the recommendation and are plotted', () => {
   expect(pictureOf(rowsOf(lock))?.match(/(?<=cy=")\d+/g)).toEqual(['45', '233']);
 });
 
-test('each command resolves to the intended file under the rules of llama.cpp and the hub', () => {
+test('each command resolves to the intended file under the rules of llama.cpp and the hub', async () => {
   const names = [
     'BF16',
     'F16',
@@ -196,7 +196,7 @@ test('each command resolves to the intended file under the rules of llama.cpp an
     const found = listing.filter((file) => file === pulled || parseGGUFQuantLabel(file) === pulled);
     expect(found).toEqual(meant.length === 1 ? meant : [expect.not.stringContaining('/')]);
   };
-  fc.assert(fc.property(models, types, fc.subarray(names), check), {
+  await fc.assert(fc.property(models, types, fc.subarray(names), check), {
     numRuns: sampleCount(300, 75),
     seed: 45,
   });
@@ -320,11 +320,11 @@ test.each(HOSTILE)(
   },
 );
 
-test('a release can be published, whatever the card of its source says', () => {
+test('a release can be published, whatever the card of its source says', async () => {
   const texts = ['mit', 'Apache 2.0', 'other', 'English', 'pt-BR', 'Text Generation', '', 'no'];
   const value = fc.oneof(fc.constantFrom(...texts), fc.string(), fc.array(fc.string()), fc.nat());
   const keys = ['license', 'license_name', 'license_link', 'language', 'pipeline_tag', 'tags'];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.dictionary(fc.constantFrom(...keys), value), (printed) => {
       const card = cardOf({ ...facts, source: sourceCardOf(printed) });
       const found = lintCard(parseDocument(cardHead(card) ?? '').toJS());

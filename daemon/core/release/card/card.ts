@@ -249,7 +249,7 @@ function reproduceSection({ lock, programUrl }: CardFacts): string {
     '',
     'It exits with 0 only if every byte is the same. [REPRODUCE.md](REPRODUCE.md) has the individual steps.',
     '',
-    `You need quantd only to verify or reproduce these files, not to run them. It is open source (Apache-2.0) and needs Node 22. Install version ${lock.quantd} ` +
+    `You need quantd only to verify or reproduce these files, not to run them. It is open source (Apache-2.0) and needs Node 26. Install version ${lock.quantd} ` +
       `or later from a clone of ${repository}: ${codeText('npm run package -- --here && npm install -g ./quantd-*.tgz')}.`,
   ].join('\n');
 }

@@ -1,6 +1,6 @@
 /** Goal: two lockfiles are one release, or what makes them two is named. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { makeSmallRelease } from '../../../../cluster-tests/support/small-release.ts';
 import { FaultError } from '../../../../proto/fault.ts';
@@ -75,8 +75,8 @@ describe('a request rebuilt from a lockfile', () => {
     imatrix: '/m/Small-imatrix.gguf',
   };
 
-  test('repeats the original request', () => {
-    fc.assert(
+  test('repeats the original request', async () => {
+    await fc.assert(
       fc.property(
         fc.record({
           types: fc.array(fc.constantFrom('Q8_0', 'Q4_K_M', 'IQ1_S'), { minLength: 1 }),
