@@ -265,6 +265,10 @@ const ways: Readonly<Record<string, readonly [why: string, hint: string]>> = {
     'that machine does not answer; the network key may be wrong',
     'is it online? If it is, the key has changed: run quantd invite there for a new invite',
   ],
+  PEER_BUSY: [
+    'that machine is too busy to accept a connection',
+    'are many machines joining it at once? Try again in a minute',
+  ],
   HOLEPUNCH_ABORTED: BLOCKED,
   HOLEPUNCH_PROBE_TIMEOUT: BLOCKED,
   CANNOT_HOLEPUNCH: BLOCKED,
