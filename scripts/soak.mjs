@@ -20,7 +20,7 @@ const HAS_OWN_PART =
 const parts = [
   [
     '50 million weights a type against llama.cpp',
-    'cluster-tests/oracle/quantizers-long.mjs',
+    'cluster-tests/oracle/quantizers-long.ts',
     '--write',
   ],
   [

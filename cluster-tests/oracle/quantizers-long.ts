@@ -4,7 +4,9 @@
  *
  *   sample rows ──▶ our job and ggml_quantize_chunk ──▶ a table of differing bytes
  *
- * Started by quantizers-long.mjs.
+ *   node cluster-tests/oracle/quantizers-long.ts [--write] [--isa=scalar] [--types=Q4_K,…] [--weights=50000000]
+ *
+ * --write also puts the table into docs/internals/quantizers-result.md.
  */
 
 import { execFileSync } from 'node:child_process';
@@ -139,7 +141,7 @@ function report(tallies: readonly Tally[], isa: string): string {
   return [
     '# Quantizers against llama.cpp',
     '',
-    'Made by `node cluster-tests/oracle/quantizers-long.mjs --write`. Each type was made of sample',
+    'Made by `node cluster-tests/oracle/quantizers-long.ts --write`. Each type was made of sample',
     'rows (every kind of cluster-tests/oracle/sample-rows.ts; codebook types of magnitudes up to',
     '1e10, since the oracle aborts beyond) and of the tensors of fixtures/tiny-gemma4, and compared',
     `byte for byte with \`ggml_quantize_chunk\` of ${RULES} (x86-64, out of`,
