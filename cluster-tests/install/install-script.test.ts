@@ -93,9 +93,9 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
   test('both scripts ask for the Node that package.json names', () => {
     const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     const minimum = (script: string) =>
-      /node_?min\W+(?:version\W+)?([\d.]+)/i.exec(readFileSync(at(script), 'utf8'))?.[1];
+      /node_?line *= *(\d+)/i.exec(readFileSync(at(script), 'utf8'))?.[1];
     for (const script of ['install.sh', 'install.ps1'])
-      expect(`>=${minimum(script)}.0`).toBe(engines.node);
+      expect(`>=${minimum(script)}.0.0`).toBe(engines.node);
   });
 
   test('adds PATH and a menu entry once, and --uninstall removes them', async () => {
