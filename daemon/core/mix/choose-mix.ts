@@ -13,6 +13,7 @@ import { placeFile } from '../advice/offload.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
 import { isOfExperts } from '../models/categories.ts';
+import { inversePower } from '../models/forward/rope-angles.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
@@ -82,7 +83,7 @@ export function unmeasuredMix(target: Target, mixing: Mixing): RecipeOutput {
   const costs = target.free.map(({ tensor, types }) => ({
     label: 'not measured',
     choices: types.map((type) => {
-      const cost = elementsOf(tensor.shape) * 4 ** -bitsOf(type);
+      const cost = elementsOf(tensor.shape) * inversePower(4, bitsOf(type));
       return { type, cost, bytes: tensorBytes(tensor, type), time: 0 };
     }),
   }));

@@ -48,6 +48,11 @@ export function frequenciesOf({ width, base, factors }: RopeTable): Float64Array
   });
 }
 
+/** base^(−exponent). The last bit of `**` differs between versions of Node. */
+export function inversePower(base: number, exponent: number): number {
+  return negativePower(logOf(base), exponent, 1);
+}
+
 /** Natural logarithm of a positive, finite, normal number. */
 export function ln(x: number): number {
   assert(x >= NORMAL_MIN && x < Infinity, `no logarithm of ${x}`);
