@@ -12,7 +12,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import type { Build } from '../proto/build.ts';
-import { printable, printableLines } from '../proto/encoding/escape.ts';
+import { jsonLine, printable, printableLines } from '../proto/encoding/escape.ts';
 import { FaultError } from '../proto/fault.ts';
 import { LOG_FOLDER } from '../proto/formats/log-entry.ts';
 import { RUNS_FOLDER } from '../proto/formats/run-record.ts';
@@ -123,10 +123,20 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
     onLoss: (why) => process.stderr.write(`quantd: the log cannot be written: ${printable(why)}\n`),
   });
   log.hide(hub.token);
-  process.on('uncaughtExceptionMonitor', (error) => {
-    if (!isLateStreamError(error)) log.write('error', `the daemon crashed: ${errorText(error)}`);
-  });
+  process.on('uncaughtException', (error) => handleUncaught(error, log));
   return log;
+}
+
+function handleUncaught(error: unknown, log: LogFile): void {
+  if (isLateStreamError(error)) return;
+  // Node has already closed the leaked file, so there is no reason to end a run of several hours.
+  if (error instanceof Error && error.message.includes('closed during garbage collection')) {
+    log.write('warn', error.message);
+    return;
+  }
+  log.write('error', `the daemon crashed: ${errorText(error)}`);
+  process.stderr.write(`${printableLines(inspect(error))}\n`);
+  process.exit(1);
 }
 
 // Hashing so few bytes takes less time than handing them to another thread and back.
@@ -297,7 +307,7 @@ function reportStart(
   // The daemon of a single command has only its run to report.
   if (peering !== undefined)
     log.write('info', `quantd ${version} started: ${isa}, ${threads} threads, pid ${pid}`);
-  process.stdout.write(`${JSON.stringify({ status, notices })}\n`);
+  process.stdout.write(jsonLine({ status, notices }));
 }
 
 /** Multiplications a second of this machine, timed at the first call. */
@@ -400,5 +410,5 @@ main().catch((error: unknown) => {
   const known = error instanceof FaultError ? error : new FaultError(apiFaults.unexpected, { why });
   const fault = known.toMessage();
   // Otherwise waiting for the end of standard input would keep the process alive.
-  process.stdout.write(`${JSON.stringify({ fault })}\n`, () => process.exit(fault.exit));
+  process.stdout.write(jsonLine({ fault }), () => process.exit(fault.exit));
 });

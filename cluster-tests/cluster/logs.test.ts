@@ -157,6 +157,29 @@ test('the error that ends a daemon is the last line of its log', async () => {
   expect(last?.text).toMatch(/^the daemon crashed: Error: planted\n {4}at /);
 });
 
+test('a leaked file handle is logged, and does not end the daemon', async () => {
+  const plant = join(scratch.path, 'leak.mjs');
+  writeFileSync(
+    plant,
+    `import { open } from 'node:fs/promises';
+    process.on('SIGUSR2', async () => {
+      await open(import.meta.filename);
+      setInterval(gc, 100).unref();
+    });`,
+  );
+  const data = join(scratch.path, 'leaking');
+  const planted = { NODE_OPTIONS: `--expose-gc --import=${plant}` };
+  const daemon = await startDaemon(['up', '--threads', '1'], { data, environment: planted });
+  process.kill(daemon.pid, 'SIGUSR2');
+  await expect
+    .poll(() => logOf(data), { timeout: 30_000 })
+    .toContainEqual(
+      expect.objectContaining({ level: 'warn', text: expect.stringContaining('leak.mjs') }),
+    );
+  await expect(daemon.view()).resolves.toBeDefined();
+  await daemon.stop();
+});
+
 test('if there is no log yet, quantd logs says so', async () => {
   const run = await runQuantd(['logs'], { data: join(scratch.path, 'none') });
   expect(run.code).toBe(3);

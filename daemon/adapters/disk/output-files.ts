@@ -181,10 +181,13 @@ class DiskOutput implements OutputFile {
     } else if (!successor) await endSuccession(directory, name);
     const found = await examine(paths, overwrite);
     const output = new DiskOutput(paths, found, { bytes, hasher, lock });
+    await using onFailure = new AsyncDisposableStack();
+    onFailure.defer(() => output.close());
     if (found.state === 'partial') {
       await output.#openParts(paths.part, constants.O_RDWR);
       output.#journal = await open(paths.journal, 'a');
     } else if (found.state !== 'new') await output.#openParts(output.#path, constants.O_RDONLY);
+    onFailure.move();
     return output;
   }
 

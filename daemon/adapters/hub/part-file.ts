@@ -44,9 +44,10 @@ export class PartFile {
     const isSame = text.startsWith(head);
     // A line without an end was torn by a crash.
     const whole = isSame ? text.slice(0, text.lastIndexOf('\n') + 1) : head;
-    const data = await open(path, isSame ? 'r+' : 'w+', 0o600);
+    await using onFailure = new AsyncDisposableStack();
+    const data = onFailure.use(await open(path, isSame ? 'r+' : 'w+', 0o600));
     system.makeSparse(data.fd);
-    const list = await open(listPath, isSame ? 'r+' : 'w+', 0o600);
+    const list = onFailure.use(await open(listPath, isSame ? 'r+' : 'w+', 0o600));
     await list.truncate(whole.length);
     if (!isSame) await list.write(head, 0);
     const fragmentCount = Math.ceil(file.bytes / FRAGMENT_BYTES);
@@ -57,6 +58,7 @@ export class PartFile {
     const { size } = await data.stat();
     const isThere = (fragment: number): boolean => fragmentEnd(file, fragment) <= size;
     const opened = { path, listPath, data, list, listBytes: whole.length };
+    onFailure.move();
     return new PartFile(file, opened, new Set([...fragments].filter(isThere)));
   }
 

@@ -39,6 +39,14 @@ test('a file with a pending read is not closed to free a handle', async () => {
   await files.close();
 });
 
+test('a read after closing leaves no file open', async () => {
+  await writeFile(join(dir, 'a'), 'abc');
+  const files = new OpenFiles(3);
+  await files.close();
+  const handle = await files.use(join(dir, 'a'), async (opened) => opened);
+  expect(handle.fd).toBe(-1);
+});
+
 test('a file that cannot be opened is tried again the next time', async () => {
   const files = new OpenFiles(3);
   const size = (path: string) => files.use(path, async (handle) => (await handle.stat()).size);

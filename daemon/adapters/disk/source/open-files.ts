@@ -15,7 +15,7 @@ interface OpenFile {
 export class OpenFiles {
   // Sorted by last use, the oldest first.
   readonly #files = new Map<string, OpenFile>();
-  readonly #filesMax: number;
+  #filesMax: number;
 
   /** @param filesMax how many stay open; more are open only while all of them are in use */
   constructor(filesMax: number) {
@@ -49,7 +49,9 @@ export class OpenFiles {
     if (file !== undefined) await closeQuietly(file);
   }
 
+  /** A read that comes later, such as one of a stopped run, closes its file when it ends. */
   async close(): Promise<void> {
+    this.#filesMax = 0;
     const files = [...this.#files.values()];
     this.#files.clear();
     await Promise.all(files.map(closeQuietly));
