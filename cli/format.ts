@@ -1,6 +1,6 @@
 /** Formats numbers, units and tables, and prints lines safely to the terminal. */
 
-import { printable } from '../proto/encoding/escape.ts';
+import { jsonLine, printable } from '../proto/encoding/escape.ts';
 import { EVENT_VERSION } from '../proto/events/events.ts';
 
 /** `4.87 M`: three significant digits, decimal multiples. */
@@ -151,5 +151,5 @@ export function printVerbatim(lines: readonly string[]): void {
 }
 
 export function printJson(value: object): void {
-  process.stdout.write(`${JSON.stringify({ v: EVENT_VERSION, ...value })}\n`);
+  process.stdout.write(jsonLine({ v: EVENT_VERSION, ...value }));
 }

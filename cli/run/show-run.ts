@@ -4,6 +4,7 @@
  *   request ──▶ Client.run ──▶ terminal, plain lines, or NDJSON ──▶ exit code
  */
 
+import { jsonLine } from '../../proto/encoding/escape.ts';
 import {
   EVENT_VERSION,
   type EventOf,
@@ -121,7 +122,7 @@ export async function detachRun(
     if (event.type !== 'accepted') continue;
     const { run } = event;
     const text = `run ${run} continues in the background: quantd runs, quantd attach ${run}, quantd cancel ${run}`;
-    if (json) out.write(`${JSON.stringify(event)}\n`);
+    if (json) out.write(jsonLine(event));
     else writeWrapped(out, [withProgramName(text)]);
     break;
   }
@@ -209,7 +210,7 @@ export function jsonView({ out }: Pick<Screen, 'out'>): View {
       const event = events.complete(told, Date.now());
       const ts = new Date().toISOString();
       // The recorded events of a run that has ended lack the version.
-      out.write(`${JSON.stringify({ v: EVENT_VERSION, ...event, ts })}\n`);
+      out.write(jsonLine({ v: EVENT_VERSION, ...event, ts }));
     },
     // Nothing to finish: every line is complete.
     end: () => undefined,

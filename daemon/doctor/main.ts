@@ -6,6 +6,7 @@
  */
 
 import { json } from 'node:stream/consumers';
+import { jsonLine } from '../../proto/encoding/escape.ts';
 import { reasonOf } from '../../proto/fault.ts';
 import {
   type Area,
@@ -29,7 +30,7 @@ try {
   const request = (await json(process.stdin)) as DoctorRequest;
   const check = await checks[process.argv[2] as Area]();
   for await (const finding of check(request)) {
-    process.stdout.write(`${JSON.stringify(finding)}\n`);
+    process.stdout.write(jsonLine(finding));
   }
   // A connection that is still being made would keep the process alive.
   process.stdout.write(`${END_OF_FINDINGS}\n`, () => process.exit(0));

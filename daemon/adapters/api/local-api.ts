@@ -13,6 +13,7 @@ import { createAdaptorServer } from '@hono/node-server';
 import { type Context, Hono, type HonoRequest } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { stream } from 'hono/streaming';
+import { jsonLine } from '../../../proto/encoding/escape.ts';
 import { EVENT_VERSION, type RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage } from '../../../proto/fault.ts';
 import type { Left } from '../../../proto/reports/cluster.ts';
@@ -175,7 +176,7 @@ function streamRun(
     // Lines are written in sequence. Only the end waits for a slow reader, since events are few and small.
     let written: Promise<unknown> = Promise.resolve();
     const send = (event: RunEvent): void => {
-      const line = `${JSON.stringify({ v: EVENT_VERSION, ...event })}\n`;
+      const line = jsonLine({ v: EVENT_VERSION, ...event });
       written = written.then(() => lines.write(line)).catch(() => undefined);
     };
     const gone = new AbortController();
