@@ -284,7 +284,7 @@ test('only proof/ and the pool read unverified bytes', () => {
 test('all terminal output goes through writeLines', () => {
   const cli = typescript.filter((file) => /^cli\//.test(file) && !/\.test\.ts$/.test(file));
   // The others write questions, a recipe that comes with quantd, and a mark of their own.
-  const others = linesWith(cli, /console\.|\.write\((?!`\$\{JSON\.stringify)/);
+  const others = linesWith(cli, /console\.|\.write\((?!jsonLine\()/);
   expect([...new Set(others.map((place) => place.replace(/:\d+$/, '')))].sort()).toEqual([
     ...[
       'cli/commands/recipe.ts',
