@@ -35,11 +35,15 @@ import { freeMemory } from './adapters/native/free-memory.ts';
 import { loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { loadSystemCalls } from './adapters/native/system.ts';
 import { withCalls } from './adapters/network/calls.ts';
-import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
 import { cpuSeconds } from './adapters/system/cpu-clock.ts';
 import { rm } from './adapters/system/files.ts';
 import { keepAwake } from './adapters/system/keep-awake.ts';
 import { system } from './adapters/system/system.ts';
+import {
+  guardUncaughtErrors,
+  isLateStreamError,
+  isLeakedHandleError,
+} from './adapters/system/uncaught-errors.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
 import {
   type OpenClusterOptions,
@@ -123,20 +127,13 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
     onLoss: (why) => process.stderr.write(`quantd: the log cannot be written: ${printable(why)}\n`),
   });
   log.hide(hub.token);
-  process.on('uncaughtException', (error) => handleUncaught(error, log));
+  guardUncaughtErrors();
+  process.on('uncaughtExceptionMonitor', (error) => {
+    if (isLeakedHandleError(error)) log.write('warn', error.message);
+    else if (!isLateStreamError(error))
+      log.write('error', `the daemon crashed: ${errorText(error)}`);
+  });
   return log;
-}
-
-function handleUncaught(error: unknown, log: LogFile): void {
-  if (isLateStreamError(error)) return;
-  // Node has already closed the leaked file, so there is no reason to end a run of several hours.
-  if (error instanceof Error && error.message.includes('closed during garbage collection')) {
-    log.write('warn', error.message);
-    return;
-  }
-  log.write('error', `the daemon crashed: ${errorText(error)}`);
-  process.stderr.write(`${printableLines(inspect(error))}\n`);
-  process.exit(1);
 }
 
 // Hashing so few bytes takes less time than handing them to another thread and back.

@@ -28,8 +28,8 @@ export function printableLines(text: string): string {
 }
 
 /**
- * A line of JSON that can be printed, too. JSON itself leaves DEL, C1, marks that change the text direction,
- * and the Unicode line separators, at which Node's readline ends a line.
+ * A line of JSON that is safe to print. JSON.stringify does not escape DEL, C1, bidi controls, or the Unicode
+ * line separators, at which Node's readline ends a line.
  */
 export function jsonLine(value: object): string {
   const units = (found: string): string =>

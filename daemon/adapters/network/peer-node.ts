@@ -19,6 +19,7 @@ import {
 } from '../../../proto/peer/peer-messages.ts';
 import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { guardUncaughtErrors } from '../system/uncaught-errors.ts';
 import { ADDRESSES_MAX } from './addresses.ts';
 import { pullBlob } from './blob-pull.ts';
 import { BlobServer } from './blob-server.ts';
@@ -30,7 +31,6 @@ import type { Discovered } from './discovery.ts';
 import { DuplicateIdentities } from './duplicate-identities.ts';
 import { gossip, onGossip } from './gossip.ts';
 import { GuestBudget } from './guest-limits.ts';
-import { guardLateStreamErrors } from './late-stream-errors.ts';
 import { type LoopbackNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
 import { LinkProbes, PROBE_PROTOCOL } from './link-probe.ts';
 import type { Access, AskTarget, NodeCounters, NodeOptions } from './node-options.ts';
@@ -72,7 +72,7 @@ export class PeerNode {
     assert(options.networkKeys.length > 0, 'a node has a network key');
     const gate = new Gate(options);
     const discovered = new Set<Discovered>();
-    const unguard = guardLateStreamErrors();
+    const unguard = guardUncaughtErrors();
     try {
       const made = await makeLibp2p(options, gate, (peer, addresses) => {
         for (const handler of discovered) handler(peer, addresses);

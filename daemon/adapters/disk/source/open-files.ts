@@ -49,7 +49,7 @@ export class OpenFiles {
     if (file !== undefined) await closeQuietly(file);
   }
 
-  /** A read that comes later, such as one of a stopped run, closes its file when it ends. */
+  /** A stopped run may still read afterwards, so from now on each read closes its own file. */
   async close(): Promise<void> {
     this.#filesMax = 0;
     const files = [...this.#files.values()];

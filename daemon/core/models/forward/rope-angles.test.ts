@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { frequenciesOf, ln, ropeAnglesOf } from './rope-angles.ts';
+import { frequenciesOf, inversePower, ln, ropeAnglesOf } from './rope-angles.ts';
 
 /** How many units in the last place of binary64 two numbers are apart, about. */
 const unitsApart = (one: number, other: number): number =>
@@ -25,6 +25,12 @@ describe('agreement with Math', () => {
       { numRuns: 3000 },
     );
     expect(ln(1)).toBe(0);
+  });
+
+  test('inverse powers match, at every number of bits per weight', () => {
+    // The exponent multiplies the error of the logarithm.
+    for (let bits = 1; bits <= 32; bits += 1 / 32)
+      expect(unitsApart(inversePower(4, bits), 4 ** -bits), String(bits)).toBeLessThan(2 * bits);
   });
 
   test('frequencies match', async () => {

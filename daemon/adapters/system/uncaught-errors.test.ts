@@ -6,8 +6,8 @@ import { expect, test } from 'vitest';
 /** Runs a guarded process that throws, from a timer, an error of the given name. */
 function thrown(name: string): { status: number | null; stdout: string; stderr: string } {
   const program = `
-    import { guardLateStreamErrors } from './late-stream-errors.ts';
-    guardLateStreamErrors();
+    import { guardUncaughtErrors } from './uncaught-errors.ts';
+    guardUncaughtErrors();
     setTimeout(() => console.log('went on'), 100);
     setTimeout(() => {
       throw Object.assign(new Error('from a listener'), { name: '${name}' });

@@ -1,8 +1,4 @@
-/**
- * Ignores late stream errors. While libp2p writes queued bytes, it may find that the far end has just closed
- * the stream, and throw from an event listener, where nobody can catch the error. That is not a bug, so such
- * errors are dropped. Every other one ends the process.
- */
+/** Ignores two kinds of uncaught error that do no harm. Every other one ends the process. */
 
 import { inspect } from 'node:util';
 import { printableLines } from '../../../proto/encoding/escape.ts';
@@ -19,28 +15,36 @@ const LATE_ERRORS = new Set([
   'DHTError',
 ]);
 
-let nodes = 0;
+let guards = 0;
 
-/** Drops such errors until the returned function is called. */
-export function guardLateStreamErrors(): () => void {
-  nodes += 1;
-  if (nodes === 1) process.on('uncaughtException', onUncaught);
+/** Ignores those errors until the returned function is called. */
+export function guardUncaughtErrors(): () => void {
+  guards += 1;
+  if (guards === 1) process.on('uncaughtException', onUncaught);
   let guarded = true;
   return () => {
     if (!guarded) return;
     guarded = false;
-    nodes -= 1;
-    if (nodes === 0) process.off('uncaughtException', onUncaught);
+    guards -= 1;
+    if (guards === 0) process.off('uncaughtException', onUncaught);
   };
 }
 
-/** Whether an uncaught error is one of these. */
+/**
+ * While libp2p writes queued bytes, it may find that the far end has just closed the stream, and throw from an
+ * event listener, where nobody can catch the error.
+ */
 export function isLateStreamError(error: unknown): boolean {
   return error instanceof Error && LATE_ERRORS.has(error.name);
 }
 
+/** Node has already closed the leaked file when it throws this, so a long run can continue. */
+export function isLeakedHandleError(error: unknown): boolean {
+  return error instanceof Error && error.message.includes('closed during garbage collection');
+}
+
 function onUncaught(error: unknown): void {
-  if (isLateStreamError(error)) return;
+  if (isLateStreamError(error) || isLeakedHandleError(error)) return;
   // Other listeners decide; without them, this does what Node does by default.
   if (process.listenerCount('uncaughtException') > 1) return;
   process.stderr.write(`${printableLines(inspect(error))}\n`);
