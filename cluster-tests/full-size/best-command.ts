@@ -43,6 +43,16 @@ export const argsFor = (hub: LoopbackHub, disk: string): string[] => [
   '--json',
 ];
 
+/** The run also makes an mmproj file, which it may report first. */
+export function findBestFile(
+  events: readonly RunEvent[],
+): Extract<RunEvent, { readonly type: 'output' }> {
+  const outputs = events.filter((event) => event.type === 'output');
+  const best = outputs.find(({ path }) => path.endsWith('_MIXR.gguf'));
+  if (best === undefined) throw new Error('the run reported no best file');
+  return best;
+}
+
 /** A stream has one progress bar for each sweep, and calibrates in the one that follows the search. */
 export function isHalfCalibrated(event: RunEvent, events: readonly RunEvent[]): boolean {
   if (event.type !== 'progress' || event.bytesDone < event.bytesTotal / 2) return false;

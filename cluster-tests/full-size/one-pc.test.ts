@@ -25,6 +25,7 @@ import {
   argsFor,
   DEFAULTS,
   exchangeDigest,
+  findBestFile,
   isHalfCalibrated,
   NAME,
   OPTIONS,
@@ -77,7 +78,7 @@ async function plan(repository: Repository, options: readonly string[]) {
   });
 }
 
-/** Kills the daemon once, repeats the command, and returns the event of its output. */
+/** Kills the daemon once, repeats the command, and returns the event of its best file. */
 async function quantize(repository: Repository, disk: string, record: RunRecord) {
   const { figures } = record;
   const hub = await startHubAt('127.0.0.1', [repository], figures.hubPort);
@@ -105,9 +106,7 @@ async function quantize(repository: Repository, disk: string, record: RunRecord)
     const { run, ended } = await start();
     await ended;
     await run.done;
-    const output = run.events.find((event) => event.type === 'output');
-    if (output === undefined) throw new Error('the run reported no output');
-    return output;
+    return findBestFile(run.events);
   });
 }
 

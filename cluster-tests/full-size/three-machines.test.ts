@@ -22,7 +22,15 @@ import { virtualRepository } from '../support/hub/virtual-repository.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { createImage, withUncachedImage } from '../support/small-disk.ts';
 import { isLeftToSoak } from '../support/soak.ts';
-import { argsFor, exchangeDigest, isHalfCalibrated, NAME, OPTIONS, SIZE } from './best-command.ts';
+import {
+  argsFor,
+  exchangeDigest,
+  findBestFile,
+  isHalfCalibrated,
+  NAME,
+  OPTIONS,
+  SIZE,
+} from './best-command.ts';
 import { generateModel } from './models.ts';
 import { formatGiB, RunRecord, type WatchedMachine } from './run-record.ts';
 
@@ -141,7 +149,7 @@ test.skipIf(isSkipped)(TITLE, { tags: ['soak'], timeout: 12 * 3600_000 }, async 
       crashOnce(run, laptop, record),
     ]);
     record.log(`shares since the last start: ${JSON.stringify((await run.done).contribution)}`);
-    figures.output = run.events.find((event) => event.type === 'output');
+    figures.output = findBestFile(run.events);
     record.save();
   });
 
