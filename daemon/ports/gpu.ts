@@ -1,0 +1,52 @@
+/**
+ * The port of this machine's graphics card. Roles never give it work: the `Kernels` and `ForwardKernels` ports send it
+ * what it can do, repeat a sample on the CPU before a call returns, and use the CPU if the card fails.
+ */
+
+export interface GpuFault {
+  /** Only after a mismatch may earlier results be wrong. The call that has met a fault returns the CPU's result. */
+  readonly kind: 'mismatch' | 'crash' | 'hang' | 'memory' | 'self-test';
+  /** A clause for the user that names the card, such as "NVIDIA GeForce RTX 3060 has stopped answering". */
+  readonly why: string;
+}
+
+/** How one kind of work was divided. */
+export interface GpuShare {
+  readonly gpu: number;
+  /** What the card could not take. */
+  readonly cpu: number;
+  /** The part of `gpu` that the CPU has repeated. */
+  readonly checked: number;
+}
+
+/** Totals since the daemon has started, for the time in which a card was in use. */
+export interface GpuWork {
+  readonly name: string;
+  /** Tokens times layers. */
+  readonly layers: GpuShare;
+  /** Refined weights. */
+  readonly weights: GpuShare;
+}
+
+/** `best` is the usable card with the most memory, and a number is an index of `nvidia-smi`. */
+export type GpuChoice = 'off' | 'best' | number;
+
+export interface Gpu {
+  /** False if it is certain that work which starts now stays on the CPU, as on a machine without a driver. */
+  readonly isEnabled: boolean;
+  /** Undefined until a card has passed its self-test and its benchmark. */
+  readonly work: GpuWork | undefined;
+  /** Takes effect with the next call of a kernel. It also lets a card try again after a fault. */
+  choose(choice: GpuChoice): void;
+  /** Keeps all work on the CPU until the returned function is called. */
+  suspend(): () => void;
+  /**
+   * A card gets no work after a fault: after a mismatch until `choose` is called, and otherwise until the machine has
+   * been idle. The call that has met the fault waits for all listeners. @returns a function that removes the listener
+   */
+  onFault(listener: (fault: GpuFault) => void | Promise<void>): () => void;
+  /** Frees the card's memory as soon as its current calls have ended. An idle card does that after a few seconds. */
+  release(): void;
+  /** The share of the card that other programs use, 0 to 1. Measuring it holds back this machine's work for a moment. */
+  othersShare(): Promise<number>;
+}
