@@ -14,6 +14,9 @@
  *     --prebuilt                            only build/prebuilds/PLATFORM-ARCH/quantd.node, every set,
  *                                           for other machines; with --target too, then not tested
  *     --zig=PLATFORM-ARCH                   the same for that platform, with $ZIG as the cross compiler
+ *     --ptx                                 also the kernels of graphics cards, in ptx/ beside the addon; with
+ *                                           NVIDIA's driver and a recent clang, that is the default
+ *     --emulator                            also build/kernels/emulator, a card for tests
  *     --into=DIR                            instead of build/kernels; for a prebuilt addon, instead of build
  *     --cache=DIR                           keeps the objects there, for several checkouts, and deletes none
  *
@@ -23,6 +26,8 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
+  copyFileSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -34,6 +39,8 @@ import {
 import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
+import { hasNvidiaDriver } from './gpu/find-driver.mjs';
+import * as gpu from './gpu/modules.mjs';
 import { findFault } from './self-test.mjs';
 import * as toolchain from './toolchain.mjs';
 import { findZig } from './zig.mjs';
@@ -48,6 +55,8 @@ const { values: options } = parseArgs({
     prebuilt: { type: 'boolean', default: false },
     sanitize: { type: 'boolean', default: false },
     fuzz: { type: 'boolean', default: false },
+    ptx: { type: 'boolean', default: false },
+    emulator: { type: 'boolean', default: false },
     zig: { type: 'string' },
     into: { type: 'string' },
     cache: { type: 'string' },
@@ -84,8 +93,8 @@ const hashParts = (...parts) => {
 const readKernelFile = (name) => readFileSync(path.join(kernelsDirectory, name));
 
 /** One digest over a source and all that it includes of this folder, under any condition. */
-function digestSource(source) {
-  const names = new Set([`${source}.cpp`]);
+function digestSource({ source, includes = [] }) {
+  const names = new Set([source, ...includes].map((name) => `${name}.cpp`));
   for (const name of names) {
     const includes = String(readKernelFile(name)).matchAll(/^\s*#\s*include\s*"([^"]+)"/gm);
     for (const [, included] of includes) names.add(included);
@@ -115,7 +124,7 @@ async function inParallel(items, work) {
 }
 
 /** Gives each object a file whose name holds the digest of all it is made from. */
-function nameObjects(objects, { compiler, architecture, sanitize, fuzz }) {
+function nameObjects(objects, { compiler, architecture, sanitize, fuzz, folder }) {
   const shared = [compiler.name, compiler.version];
   const versions = toolchain.packageVersions().join();
   return objects.map((object) => {
@@ -124,9 +133,9 @@ function nameObjects(objects, { compiler, architecture, sanitize, fuzz }) {
       .compileArgs(object.flags)
       .filter((flag) => !path.isAbsolute(flag))
       .join(' ');
-    const digest = hashParts(...shared, versions, flags, digestSource(object.source)).slice(0, 16);
+    const digest = hashParts(...shared, versions, flags, digestSource(object)).slice(0, 16);
     const checked = fuzz ? '-fuzz' : '-sanitize';
-    const kind = options.zig ?? `${architecture}${sanitize ? checked : ''}`;
+    const kind = folder ?? options.zig ?? `${architecture}${sanitize ? checked : ''}`;
     return {
       ...object,
       digest,
@@ -237,6 +246,50 @@ function writeStamp(stamp) {
   renameSync(temporary, stampFile);
 }
 
+/** Replaces the folder `ptx` beside an addon. */
+async function buildPtx(beside, compiler) {
+  const modules = nameObjects(gpu.planPtxModules(), { compiler, folder: 'ptx' });
+  await compile(modules, compiler);
+  const folder = path.join(beside, 'ptx');
+  mkdirSync(folder, { recursive: true });
+  for (const { name, file } of modules) copyFileSync(file, path.join(folder, `${name}.ptx`));
+}
+
+/** A build for this machine leaves the card out unless it may have one. Kernels of an older addon would not fit. */
+async function providePtx(beside) {
+  const folder = path.join(beside, 'ptx');
+  if (!options.ptx && (isPrebuilt || !(hasNvidiaDriver() || existsSync(folder)))) return;
+  const compiler = gpu.findPtxCompiler(process.env);
+  if (compiler !== undefined) return buildPtx(beside, compiler);
+  rmSync(folder, { recursive: true, force: true });
+  const why = 'the kernels for graphics cards need clang';
+  if (options.ptx) throw new BuildError(`${why}\n${gpu.CLANG_ADVICE}`, EXIT_ENVIRONMENT);
+  console.log(
+    `kernels: ${why}, so the card stays unused; ${gpu.CLANG_ADVICE}, then run quantd doctor`,
+  );
+}
+
+/** A driver for tests. Its modules are files that name the libraries beside it. */
+async function buildEmulator(plan) {
+  const folder = path.join(outDirectory, 'emulator');
+  const libraries = gpu
+    .planEmulator()
+    .map(({ name, objects }) => ({ name, objects: nameObjects(objects, plan) }));
+  const all = libraries.flatMap(({ objects }) => objects);
+  const stamp = path.join(folder, `${hashParts(...all.map(({ digest }) => digest))}.built`);
+  if (existsSync(stamp)) return;
+  await compile(all, plan.compiler);
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(path.join(folder, 'ptx'), { recursive: true });
+  for (const { name, objects } of libraries) {
+    const into = path.join(folder, `${name}.so`);
+    renameSync(await link(objects, plan.compiler, { into, shared: true }), into);
+  }
+  for (const { name } of gpu.planPtxModules())
+    writeFileSync(path.join(folder, 'ptx', `${name}.ptx`), gpu.emulatedLibrary(name));
+  writeFileSync(stamp, '');
+}
+
 /** Builds the addon for other machines, which run its self-test when they load it. */
 async function buildPrebuilt(plan) {
   const { compiler, cross } = plan;
@@ -255,6 +308,7 @@ async function buildPrebuilt(plan) {
   const made = await link(objects, compiler, { into, shared: true, portable: true });
   if (!cross) selfTest(made);
   renameSync(made, into);
+  await providePtx(path.dirname(into));
   console.log(`kernels: built ${path.relative(rootDirectory, into)}`);
 }
 
@@ -379,7 +433,10 @@ async function main() {
   }
   if (fuzz) await buildProgram('fuzz', plan);
   if (options.bench && !sanitize) await buildProgram('bench', plan);
-  if (!cross && !sanitize) await buildAddon(plan);
+  if (cross || sanitize) return;
+  await buildAddon(plan);
+  await providePtx(outDirectory);
+  if (options.emulator) await buildEmulator(plan);
 }
 
 try {

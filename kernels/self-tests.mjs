@@ -21,7 +21,7 @@ function digestsOf(entries) {
 export function readSelfTests() {
   const directory = fileURLToPath(new URL('.', import.meta.url));
   const read = (file) => {
-    const text = readFileSync(`${directory}/${file}-hashes.inc`, 'utf8');
+    const text = readFileSync(`${directory}/contract/${file}-hashes.inc`, 'utf8');
     const entries = [...text.matchAll(ENTRY)].map(([, name, hash]) => [name, hash]);
     if (entries.length !== text.match(/\{/g)?.length) throw new Error(`${file} has another form`);
     return entries;

@@ -17,65 +17,67 @@ const within = (folder, names) => names.map((name) => `${folder}/${name}`);
 
 /** Compiled once per instruction set, each time into another namespace. */
 const kernelSources = [
-  ...within('quantize', ['f32-f16-bf16', 'q4_0-q5_0-q8_0-q6_k', 'affine', 'q3_k', 'iq4', 'table']),
-  ...within('quantize', ['q1_0-q2_0-tq1_0-tq2_0', 'mxfp4-nvfp4', 'iq/iq1', 'iq/iq2', 'iq/iq3']),
-  ...within('dequantize', ['dequantize', 'i-quants', 'k-quants']),
+  ...within('math/quantize', [
+    ...['f32-f16-bf16', 'q4_0-q5_0-q8_0-q6_k', 'affine', 'q3_k', 'iq4'],
+    ...['q1_0-q2_0-tq1_0-tq2_0', 'mxfp4-nvfp4', 'iq/iq1', 'iq/iq2', 'iq/iq3'],
+  ]),
+  ...within('math/dequantize', ['dequantize', 'i-quants', 'k-quants']),
+  'cpu/table',
   'lora/add-update',
 ];
 /** These are also compiled once per instruction set, and use fused multiply-adds. */
 const forwardSources = [
-  ...within('forward', ['row-ops', 'activations', 'attention', 'linear-attention', 'decode']),
-  ...within('forward', ['matmul', 'forward-table']),
-  'backward/backward-ops',
-  'refine/coordinate-descent',
+  ...within('math/forward', ['row-ops', 'activations', 'linear-attention']),
+  ...within('cpu/forward', ['attention', 'decode', 'matmul', 'forward-table']),
+  'cpu/backward/backward-ops',
+  'math/refine/coordinate-descent',
 ];
 /** The integer extensions compile only these again. */
-const integerSources = ['forward/integer/integer-matmul'];
+const integerSources = ['cpu/forward/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
-  ...[
-    'dispatch',
-    'samples',
-    'self-test',
-    'job',
-    'hash/sha256',
-    'hash/sha256-openssl',
-    'hash/crc32c',
-  ],
-  ...[
-    'quantize/iq/codebooks',
-    'dequantize/stored-rows',
-    'dequantize/microscaled',
-    'refine/refine',
-    'refine/keep-grid',
-  ],
-  ...['refine/head-feedback', 'refine/finish-gram', 'lora/merge'],
-  ...within('forward', [
-    'forward-dispatch',
-    'forward-self-test',
-    'integer-self-test',
-    'fixed-point',
-  ]),
+  ...within('contract', ['samples', 'self-test', 'forward-self-test', 'integer-self-test']),
+  ...within('hash', ['sha256', 'sha256-openssl', 'crc32c']),
+  ...within('blocks', ['request', 'codebooks', 'head-feedback', 'finish-gram']),
+  ...within('layer', ['stored-rows', 'microscaled']),
+  ...within('cpu', ['dispatch', 'job', 'refine', 'forward/forward-dispatch']),
+  'math/refine/keep-grid',
+  'lora/merge',
 ];
 /** Only these know which sets were built, so adding a set recompiles nothing else. */
-const dispatchSources = ['dispatch', 'forward/forward-dispatch', 'backward/backward-dispatch'];
-/** The forward pass over a layer, for the addon and whatever measures it. */
-const executorSources = within('executor', [
-  ...['thread-team', 'mapped-file', 'layer', 'weights'],
-  ...['executor', 'linear', 'moe', 'compare-logits', 'gram', 'head-gram'],
+const dispatchSources = within('cpu', [
+  'dispatch',
+  'forward/forward-dispatch',
+  'backward/backward-dispatch',
 ]);
-const backwardSources = within('backward', [
+/** The forward pass over a layer, for the addon and whatever measures it. */
+const executorSources = [
+  ...within('layer', ['mapped-file', 'layer']),
+  ...within('cpu/executor', [
+    ...['thread-team', 'weights', 'executor', 'linear'],
+    ...['moe', 'compare-logits', 'gram', 'head-gram'],
+  ]),
+];
+const backwardSources = within('cpu/backward', [
   'backward-dispatch',
   'matrices',
   'tuned-layer',
   'tuned-experts',
   'sequence-adjoints',
 ]);
+const suiteSources = within('contract', ['suite', 'sample-layers']);
+/** The host's side of a graphics card. gpu/modules.mjs has what runs on the card. */
+const gpuSources = within('gpu', [
+  ...['card', 'memory', 'weights', 'steps', 'attention', 'experts', 'sums', 'logits'],
+  ...['refiner', 'descent', 'link/device', 'link/serve', 'link/nvidia-driver'],
+]);
 export const addonSources = [
   ...within('hash', ['read-ahead', 'piece-hash', 'file-hash', 'file-checksum']),
   'transfer/packed-weights',
   ...executorSources,
   ...backwardSources,
+  ...suiteSources,
+  ...gpuSources,
   ...within('addon', ['thread-pool', 'addon']),
 ];
 /** What differs between operating systems. */
@@ -97,7 +99,7 @@ export const programs = {
   fuzz: ['checks/fuzz'],
   'check-forward': ['checks/check-forward'],
   'check-forward-ops': ['checks/check-forward-ops'],
-  'check-executor': [...executorSources, 'checks/check-executor'],
+  'check-executor': [...executorSources, ...suiteSources, 'checks/check-executor'],
   'check-backward': [...executorSources, ...backwardSources, 'checks/check-backward'],
 };
 
@@ -185,7 +187,7 @@ const unusedSets = { win32: /^amx/, darwin: /^(amx|avx512|avxvnni|neoni8mm)/ };
  */
 const tunings = { 'affine-avx512': ['-mtune=icelake-server', '-funroll-loops'] };
 
-const commonFlags = [
+export const commonFlags = [
   '-std=c++23',
   ...['-iquote', kernelsDirectory],
   '-fPIC',
@@ -357,7 +359,9 @@ export function planObjects({ system, architecture, sets, parts, sanitize, fuzz 
   // With both sanitizers clang takes over a minute for the widest tiles; the narrower ones, of the same
   // source, keep both.
   const unchecked = (source, set) =>
-    sanitize && source === 'forward/matmul' && set === 'avx512' ? ['-fno-sanitize=undefined'] : [];
+    sanitize && source === 'cpu/forward/matmul' && set === 'avx512'
+      ? ['-fno-sanitize=undefined']
+      : [];
   const compiledFor = (set) => (source) => ({
     name: `${path.basename(source)}-${set}`,
     source,
@@ -372,11 +376,12 @@ export function planObjects({ system, architecture, sets, parts, sanitize, fuzz 
   const kernels = sets.flatMap((set) => (known[set].only ?? everything).map(compiledFor(set)));
   const have = sets.map((set) => `-DQUANTD_HAVE_${set.toUpperCase()}`);
   const plain = [...commonSources, ...systemSources[system], ...parts].map((source) => ({
-    name: path.basename(source),
+    name: `${source.startsWith('gpu/') ? 'gpu-' : ''}${path.basename(source)}`,
     source,
     flags: [
       ...base,
-      '-O2',
+      // That code only describes work, and compiles in two thirds of the time so.
+      source.startsWith('gpu/') ? '-O1' : '-O2',
       ...(dispatchSources.includes(source) ? have : []),
       ...(source === 'addon/addon' ? addonFlags() : []),
     ],

@@ -67,7 +67,7 @@ async function checkArm() {
   await runAll([
     program('check', soak ? '--quick' : '--self-test'),
     program('check-forward', soak ? '--quick' : '--self-test'),
-    program('check-executor'),
+    program('check-executor', soak ? '--quick' : '--self-test'),
     program('check-forward-ops'),
     program('check-backward'),
   ]);

@@ -175,10 +175,9 @@ export async function setup({ dev = false, isas = dev ? 'native' : 'best' } = {}
   checkNode();
   const say = (part, seconds) => console.log(`setup  ${part.padEnd(10)} ${seconds} s`);
   say('packages', await timed(() => installPackages(dev)));
-  say(
-    'kernels',
-    await timed(() => runOrExit(process.execPath, ['kernels/build.mjs', `--isa=${isas}`])),
-  );
+  const build = ['kernels/build.mjs', `--isa=${isas}`];
+  if (dev && process.platform === 'linux') build.push('--emulator');
+  say('kernels', await timed(() => runOrExit(process.execPath, build)));
   say('bundles', await timed(bundle));
 }
 

@@ -2,7 +2,7 @@
  * Left-out sets: which instruction sets the addon holds that tests cannot run on this CPU.
  *
  *   sets that were built, sets that run ──▶ leftOutLines ──▶ a line for each that is missing
- *   (read next: kernels/dispatch.cpp)
+ *   (read next: kernels/cpu/dispatch.cpp)
  */
 
 import { readFileSync } from 'node:fs';

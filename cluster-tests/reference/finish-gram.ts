@@ -24,7 +24,7 @@ export function finishGram({ triangle, width, damping, square }: GramJob): void 
 const single = new Float32Array(1);
 const bits = new Uint32Array(single.buffer);
 
-/** Rounds to nearest even. Values that a matmul does not accept become +0 (kernels/DET-1.md §6). */
+/** Rounds to nearest even. Values that a matmul does not accept become +0 (kernels/contract/DET-1.md §6). */
 function toBfloat16(value: number): number {
   const size = Math.abs(value);
   if (!(size >= 2 ** -55 && size < 2 ** 32)) return 0;

@@ -4,9 +4,10 @@ import { hashOperation, operations } from './hashes.ts';
 
 const stored = new Map(
   [
-    ...readFileSync(new URL('../../kernels/forward-hashes.inc', import.meta.url), 'utf8').matchAll(
-      /\{"([^"]+)",\s*"([0-9a-f]{64})"\}/g,
-    ),
+    ...readFileSync(
+      new URL('../../kernels/contract/forward-hashes.inc', import.meta.url),
+      'utf8',
+    ).matchAll(/\{"([^"]+)",\s*"([0-9a-f]{64})"\}/g),
   ].map(([, name = '', hash = '']) => [name, hash]),
 );
 

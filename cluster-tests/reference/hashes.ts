@@ -1,5 +1,5 @@
 /**
- * Hashes: what every operation makes of its samples, in the order of kernels/forward/forward-self-test.cpp.
+ * Hashes: what every operation makes of its samples, in the order of kernels/contract/forward-self-test.cpp.
  *
  *   samples ──▶ operations ──▶ SHA-256 of each operation's results
  */

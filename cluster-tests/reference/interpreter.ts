@@ -1,7 +1,7 @@
 /**
  * Reference interpreter: a layer's list of operations over a micro-batch, number by number.
  *
- *   Layer + weights as numbers ──▶ interpretLayer ──▶ state, sums, bad chunks: what kernels/executor/executor.cpp gives
+ *   Layer + weights as numbers ──▶ interpretLayer ──▶ state, sums, bad chunks: what kernels/cpu/executor/executor.cpp gives
  *
  * It knows no threads, no panels, no places and no batches; every register has memory of its own.
  * Read next: operations.ts.

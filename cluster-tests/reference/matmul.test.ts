@@ -6,11 +6,14 @@ import { add, multiply } from './binary32.ts';
 import { dotIntegers, dotWith, gramInIntegers, inIntegers, signOf } from './matmul.ts';
 import { SampleSource } from './samples.ts';
 
-const stored = readFileSync(new URL('../../kernels/integer-hashes.inc', import.meta.url), 'utf8');
+const stored = readFileSync(
+  new URL('../../kernels/contract/integer-hashes.inc', import.meta.url),
+  'utf8',
+);
 const usual = { lowest: 118, count: 12 };
 const spreads = [usual, { lowest: 126, count: 2 }, { lowest: 62, count: 8 }];
 
-// The samples are those of kernels/forward/integer-self-test.cpp, in the same order.
+// The samples are those of kernels/contract/integer-self-test.cpp, in the same order.
 function sampleRows(samples: SampleSource, length: number, columns: number): Float32Array[] {
   return Array.from({ length }, (_, row) => {
     const spread = spreads[row % 4];

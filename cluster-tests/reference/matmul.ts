@@ -1,5 +1,5 @@
 /**
- * Matmuls in every precision: kernels/DET-1.md §18 number by number, and the choice between it and §6.
+ * Matmuls in every precision: kernels/contract/DET-1.md §18 number by number, and the choice between it and §6.
  *
  *   row ──▶ inIntegers ──▶ blocks ──▶ dotIntegers
  */

@@ -1,5 +1,5 @@
 /**
- * Operations: kernels/DET-1.md carried out number by number, as it is written.
+ * Operations: kernels/contract/DET-1.md carried out number by number, as it is written.
  *
  *   numbers ──▶ exp, sum, norm, … ──▶ the bits that every kernel must give  (read next: hashes.ts)
  *

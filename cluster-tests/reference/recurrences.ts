@@ -1,4 +1,4 @@
-/** The operations of kernels/DET-1.md §13, number by number, as operations.ts has the others. */
+/** The operations of kernels/contract/DET-1.md §13, number by number, as operations.ts has the others. */
 
 import { add, fma, multiply, subtract } from './binary32.ts';
 import { dotA, exp, type Head, sigmoid, silu, softplus } from './operations.ts';

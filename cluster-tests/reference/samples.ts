@@ -3,7 +3,7 @@
  *
  *   seed ──▶ SampleSource ──▶ numbers  (read next: hashes.ts)
  *
- * The same as kernels/forward/forward-samples.h, step by step, in the same order.
+ * The same as kernels/contract/forward-samples.h, step by step, in the same order.
  */
 
 import { fromBits, toBits } from './binary32.ts';

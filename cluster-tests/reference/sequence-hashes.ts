@@ -1,4 +1,4 @@
-/** The part of hashes.ts that mirrors kernels/forward/sequence-self-test.h. */
+/** The part of hashes.ts that mirrors kernels/contract/sequence-self-test.h. */
 
 import { aroundOne, blunt, counts, type Operation, rowsOf, usual } from './hash-samples.ts';
 import { attention } from './operations.ts';

@@ -4,9 +4,9 @@
  */
 
 export interface GpuFault {
-  /** Only after a mismatch may earlier results be wrong. The call that has met a fault returns the CPU's result. */
-  readonly kind: 'mismatch' | 'crash' | 'hang' | 'memory' | 'self-test';
-  /** A clause for the user that names the card, such as "NVIDIA GeForce RTX 3060 has stopped answering". */
+  /** Only after a mismatch may earlier results be wrong. */
+  readonly kind: 'mismatch' | 'crash' | 'hang' | 'memory' | 'self-test' | 'unusable';
+  /** A clause for the user that names the card, such as "NVIDIA GeForce RTX 3060 cannot be used: it has stopped answering". */
   readonly why: string;
 }
 
@@ -38,6 +38,8 @@ export interface Gpu {
   readonly work: GpuWork | undefined;
   /** Takes effect with the next call of a kernel. It also lets a card try again after a fault. */
   choose(choice: GpuChoice): void;
+  /** Has the next work of each kind checked, so that a run does not live on the checks of earlier ones. */
+  beginRun(): void;
   /** Keeps all work on the CPU until the returned function is called. */
   suspend(): () => void;
   /**

@@ -89,6 +89,8 @@ export interface LayerJob {
   readonly scratch: Uint8Array;
   /** The layer's sums over the group, to which the micro-batch's are added; without it nothing is collected. */
   readonly sums?: Uint8Array;
+  /** Whether the sums are still zeros, which a graphics card then need not upload. */
+  readonly areSumsEmpty?: boolean;
   /** Weights with `blocks` that this micro-batch multiplies by as Q4_0 would hold them, by name. */
   readonly rounded?: readonly string[];
 }
@@ -113,10 +115,19 @@ export interface PreparedLayer {
   close(): void;
 }
 
-/** The forward pass of a model, layer by layer: kernels/DET-1.md. */
+export interface ForwardOptions {
+  /** By default all that the machine may use. */
+  readonly threads?: number;
+  /** A benchmark of the CPU leaves it out. */
+  readonly mayUseGpu?: boolean;
+}
+
+/** The forward pass of a model, layer by layer: kernels/contract/DET-1.md. */
 export interface ForwardKernels {
   readonly isa: string;
   readonly threads: number;
+  /** Whether a graphics card runs these layers. It takes a whole micro-batch, with the scratch of any one slice. */
+  runsOnGpu?(layers: readonly Layer[]): Promise<boolean>;
   /**
    * Maps the weights into memory, and reads them once.
    * @param tables that the layer's operations name by number

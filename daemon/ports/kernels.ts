@@ -45,6 +45,8 @@ export interface QuantizeJob {
    * the results, and `moments` the source.
    */
   readonly channelFactors?: Float32Array;
+  /** Whether a graphics card may make the refined targets. A benchmark of the CPU leaves it out. */
+  readonly mayUseGpu?: boolean;
   /** One entry for each target type; `into` has exactly the bytes that the type needs. */
   readonly targets: readonly {
     readonly type: number;

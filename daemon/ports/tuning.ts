@@ -1,4 +1,4 @@
-/** The port for the backward pass, kernels/DET-1.md §19. */
+/** The port for the backward pass, kernels/contract/DET-1.md §19. */
 
 import type { ForwardKernels, PreparedLayer, Register, TensorName } from './index.ts';
 

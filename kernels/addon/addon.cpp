@@ -14,13 +14,14 @@
 #include "addon/digests.h"
 #include "addon/errors-task.h"
 #include "addon/forward-pass.h"
+#include "addon/gpu.h"
 #include "addon/gram-task.h"
 #include "addon/merge-task.h"
 #include "addon/packing-tasks.h"
 #include "addon/quantize-tasks.h"
 #include "addon/system-calls.h"
-#include "dispatch.h"
-#include "self-test.h"
+#include "cpu/dispatch.h"
+#include "contract/self-test.h"
 #include "system/system.h"
 
 namespace quantd {
@@ -231,6 +232,7 @@ class Border : public Promising<Border> {
 Napi::Object Initialize(Napi::Env env, Napi::Object exports) {
   exports.Set("Kernels", Border::Define(env));
   exports.Set("ForwardKernels", ForwardBorder::Define(env));
+  ExportGpu(env, exports);
   ExportSystemCalls(env, exports);
   return exports;
 }

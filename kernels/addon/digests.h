@@ -14,7 +14,7 @@
 #include "addon/promises.h"
 #include "hash/file-checksum.h"
 #include "hash/file-hash.h"
-#include "stopwatch.h"
+#include "system/stopwatch.h"
 
 namespace quantd {
 namespace {

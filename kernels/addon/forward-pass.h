@@ -10,13 +10,15 @@
 #include <string.h>
 
 #include "addon/layer-spec.h"
-#include "backward/tuned-layer.h"
-#include "dispatch.h"
-#include "executor/executor.h"
-#include "forward/forward-dispatch.h"
-#include "forward/forward-self-test.h"
-#include "forward/integer-self-test.h"
-#include "stopwatch.h"
+#include "cpu/backward/tuned-layer.h"
+#include "cpu/dispatch.h"
+#include "cpu/executor/executor.h"
+#include "cpu/forward/forward-dispatch.h"
+#include "contract/forward-self-test.h"
+#include "contract/integer-self-test.h"
+#include "system/stopwatch.h"
+#include "contract/suite.h"
+#include "cpu/back-end.h"
 
 namespace quantd {
 namespace {
@@ -174,7 +176,7 @@ class RunTask : public LayerTask {
   std::string Read(const Napi::Value& argument) {
     Fields fields(argument);
     const std::string wrong = ReadUbatch(fields);
-    return wrong.empty() ? ReadRest(fields) : wrong;
+    return wrong.empty() ? ReadScratchAndRest(fields) : wrong;
   }
 
   void Run(Worker&) override {
@@ -183,8 +185,8 @@ class RunTask : public LayerTask {
     spent.compute = running.Seconds();
   }
 
- private:
-  std::string ReadRest(Fields& fields) {
+ protected:
+  std::string ReadScratchAndRest(Fields& fields) {
     Bytes scratch = {};
     const Napi::Value memory = fields.Get("scratch");
     const std::string wrong = ReadBytes(memory, scratch);
@@ -194,6 +196,10 @@ class RunTask : public LayerTask {
     if (scratch.size < wanted) return "scratch is too short";
     request_.scratch = scratch.data;
     if (!Take(memory, scratch)) return "scratch overlaps another buffer of the job";
+    return ReadRoundedAndSums(fields);
+  }
+
+  std::string ReadRoundedAndSums(Fields& fields) {
     const auto read_rounded = [&](const Napi::Value& entry) {
       size_t& index = request_.rounded.emplace_back();
       return ReadInteger(entry, 0, layer_->spec.weights.size() - 1.0, index) &&
@@ -359,11 +365,21 @@ class ForwardBorder : public Promising<ForwardBorder> {
     team_ = std::make_unique<Team>(static_cast<uint32_t>(threads));
     tools_.team = team_.get();
     tools_.pool = &buffers_;
+    call.This().As<Napi::Object>().TypeTag(&kTag);
   }
 
   ~ForwardBorder() override { Shut(Env()); }
 
+  // Null for any other value.
+  static const ForwardBorder* From(const Napi::Value& value) {
+    const bool is_one = value.IsObject() && value.As<Napi::Object>().CheckTypeTag(&kTag);
+    return is_one ? Unwrap(value.As<Napi::Object>()) : nullptr;
+  }
+  const PreparedLayers& layers() const { return layers_; }
+
  private:
+  static constexpr napi_type_tag kTag = {0x7175616e74642066, 0x6f72776172642031};
+
   void OnStopped() override {
     team_.reset();
     buffers_.Clear();
@@ -423,6 +439,9 @@ class ForwardBorder : public Promising<ForwardBorder> {
     const char* wrong = RunForwardSelfTest(*tools_.forward);
     if (wrong == nullptr) wrong = RunIntegerSelfTest(*tools_.forward->integers);
     if (wrong == nullptr) wrong = RunBackwardSelfTest(*tools_.backward);
+    Team alone(1);
+    CpuBackEnd cpu(*tools_.kernels, *tools_.forward, alone);
+    if (wrong == nullptr) wrong = RunQuickSuite(cpu);
     if (wrong == nullptr) return call.Env().Undefined();
     return Napi::String::New(call.Env(), wrong);
   }

@@ -10,8 +10,8 @@
 
 #include "addon/layer-spec.h"
 #include "addon/promises.h"
-#include "refine/finish-gram.h"
-#include "refine/refine.h"
+#include "blocks/finish-gram.h"
+#include "cpu/refine.h"
 
 namespace quantd {
 namespace {

@@ -12,7 +12,8 @@
 #include <algorithm>
 
 #include "addon/promises.h"
-#include "executor/layer.h"
+#include "layer/layer.h"
+#include "math/refine/refining.h"
 
 namespace quantd {
 namespace {

@@ -11,7 +11,7 @@
 #include "addon/layer-spec.h"
 #include "addon/promises.h"
 #include "lora/merge.h"
-#include "stopwatch.h"
+#include "system/stopwatch.h"
 
 namespace quantd {
 namespace {

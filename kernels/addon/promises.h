@@ -189,6 +189,8 @@ class Promising : public Napi::ObjectWrap<Derived> {
 
   bool IsOpen() const { return pool_ != nullptr; }
 
+  // The pool is about to wait for its running tasks.
+  virtual void OnStopping() {}
   // The pool's threads have stopped; any others must stop too.
   virtual void OnStopped() {}
 
@@ -297,6 +299,7 @@ class Promising : public Napi::ObjectWrap<Derived> {
 
   void StopPool() {
     for (const auto& [ticket, task] : in_flight_) task->stop = true;
+    OnStopping();
     pool_->Stop();
     pool_.reset();
     OnStopped();

@@ -14,9 +14,9 @@
 
 #include "addon/layer-spec.h"
 #include "addon/promises.h"
-#include "executor/thread-team.h"
-#include "job.h"
-#include "stopwatch.h"
+#include "cpu/executor/thread-team.h"
+#include "cpu/job.h"
+#include "system/stopwatch.h"
 
 namespace quantd {
 namespace {
@@ -40,13 +40,16 @@ bool FindFormat(size_t id, uint32_t& format) {
   return false;
 }
 
-class QuantizeTask : public Promised {
- public:
-  QuantizeTask(Napi::Env env, const Kernels& kernels, const DigestCodes& codes)
-      : Promised(env), kernels_(kernels), codes_(codes) {}
+// Reads jobs, for any back end.
+class JobsTask : public Promised {
+ protected:
+  JobsTask(Napi::Env env, const Kernels& kernels) : Promised(env), kernels_(kernels) {}
 
-  // An empty string, or what is wrong with the job.
-  std::string Read(const Napi::Value& argument) {
+  const Kernels& kernels_;
+  QuantizeRequest request_ = {};
+
+  // Fills `request_`. Returns an empty string, or what is wrong with the job.
+  std::string ReadJob(const Napi::Value& argument) {
     if (!argument.IsObject()) return "job is no object";
     const auto job = argument.As<Napi::Object>();
     Bytes source = {};
@@ -103,60 +106,7 @@ class QuantizeTask : public Promised {
     return ReadTargets(job.Get("targets"), taken);
   }
 
-  void Run(Worker& worker) override {
-    const CoreClaim claim;
-    const CpuStopwatch running;
-    worker.urgent_seconds = 0;
-    ElseUrgent between(worker);
-    reply_ = RunQuantize(kernels_, codes_, request_, worker.scratch, stop, &between);
-    const double seconds = running.Seconds() - worker.urgent_seconds;
-    spent.hash = seconds * reply_.hash_share;
-    spent.digest = spent.hash;
-    spent.compute = seconds - spent.hash;
-  }
-
-  void Settle(Napi::Env env) override {
-    if (reply_.outcome == Outcome::kStopped) {
-      deferred.Reject(Napi::Error::New(env, kClosed).Value());
-      return;
-    }
-    auto result = Napi::Object::New(env);
-    result.Set("ok", reply_.outcome == Outcome::kDone);
-    if (reply_.outcome == Outcome::kDone) {
-      auto digests = Napi::Array::New(env, reply_.digests.size());
-      for (uint32_t i = 0; i < reply_.digests.size(); ++i) {
-        digests[i] = ToUint8Array(env, reply_.digests[i]);
-      }
-      result.Set("digests", digests);
-      auto sums = Napi::Array::New(env, reply_.sums.size());
-      for (uint32_t i = 0; i < reply_.sums.size(); ++i) sums[i] = ToUint8Array(env, reply_.sums[i]);
-      result.Set("sums", sums);
-    } else {
-      const bool of_source = reply_.outcome == Outcome::kSourceNotFinite;
-      result.Set("reason", ReasonOf(reply_.outcome));
-      result.Set("row", static_cast<double>(reply_.row));
-      result.Set("column", static_cast<double>(reply_.column));
-      if (!of_source) result.Set("target", static_cast<double>(reply_.target));
-    }
-    deferred.Resolve(result);
-  }
-
  private:
-  // A job may last for a second; file verification waits for a thread meanwhile.
-  class ElseUrgent : public Between {
-   public:
-    explicit ElseUrgent(Worker& worker) : worker_(worker) {}
-    void Run() override { worker_.pool->RunUrgent(worker_); }
-
-   private:
-    Worker& worker_;
-  };
-
-  static const char* ReasonOf(Outcome outcome) {
-    if (outcome == Outcome::kSourceNotFinite) return "source-not-finite";
-    return outcome == Outcome::kNoGridPoint ? "no-grid-point" : "scale-overflow";
-  }
-
   // The factors of the blocks follow the numbers; without scaling there are none.
   bool ReadScaling(const Napi::Value& value, const Bytes& source) {
     const size_t numbers = request_.rows * request_.columns;
@@ -300,10 +250,70 @@ class QuantizeTask : public Promised {
     Keep(array, into);
     return "";
   }
+};
 
-  const Kernels& kernels_;
+class QuantizeTask : public JobsTask {
+ public:
+  QuantizeTask(Napi::Env env, const Kernels& kernels, const DigestCodes& codes)
+      : JobsTask(env, kernels), codes_(codes) {}
+
+  std::string Read(const Napi::Value& argument) { return ReadJob(argument); }
+
+  void Run(Worker& worker) override {
+    const CoreClaim claim;
+    const CpuStopwatch running;
+    worker.urgent_seconds = 0;
+    ElseUrgent between(worker);
+    reply_ = RunQuantize(kernels_, codes_, request_, worker.scratch, stop, &between);
+    const double seconds = running.Seconds() - worker.urgent_seconds;
+    spent.hash = seconds * reply_.hash_share;
+    spent.digest = spent.hash;
+    spent.compute = seconds - spent.hash;
+  }
+
+  void Settle(Napi::Env env) override {
+    if (reply_.outcome == Outcome::kStopped) {
+      deferred.Reject(Napi::Error::New(env, kClosed).Value());
+      return;
+    }
+    auto result = Napi::Object::New(env);
+    result.Set("ok", reply_.outcome == Outcome::kDone);
+    if (reply_.outcome == Outcome::kDone) {
+      auto digests = Napi::Array::New(env, reply_.digests.size());
+      for (uint32_t i = 0; i < reply_.digests.size(); ++i) {
+        digests[i] = ToUint8Array(env, reply_.digests[i]);
+      }
+      result.Set("digests", digests);
+      auto sums = Napi::Array::New(env, reply_.sums.size());
+      for (uint32_t i = 0; i < reply_.sums.size(); ++i) sums[i] = ToUint8Array(env, reply_.sums[i]);
+      result.Set("sums", sums);
+    } else {
+      const bool of_source = reply_.outcome == Outcome::kSourceNotFinite;
+      result.Set("reason", ReasonOf(reply_.outcome));
+      result.Set("row", static_cast<double>(reply_.row));
+      result.Set("column", static_cast<double>(reply_.column));
+      if (!of_source) result.Set("target", static_cast<double>(reply_.target));
+    }
+    deferred.Resolve(result);
+  }
+
+ private:
+  // A job may last for a second; file verification waits for a thread meanwhile.
+  class ElseUrgent : public Between {
+   public:
+    explicit ElseUrgent(Worker& worker) : worker_(worker) {}
+    void Run() override { worker_.pool->RunUrgent(worker_); }
+
+   private:
+    Worker& worker_;
+  };
+
+  static const char* ReasonOf(Outcome outcome) {
+    if (outcome == Outcome::kSourceNotFinite) return "source-not-finite";
+    return outcome == Outcome::kNoGridPoint ? "no-grid-point" : "scale-overflow";
+  }
+
   const DigestCodes codes_;
-  QuantizeRequest request_ = {};
   QuantizeReply reply_;
 };
 

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "simd/fp-environment.h"
-#include "stopwatch.h"
+#include "cpu/fp-environment.h"
+#include "system/stopwatch.h"
 #include "system/system.h"
 
 namespace quantd {

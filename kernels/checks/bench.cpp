@@ -21,10 +21,10 @@
 #include <string>
 #include <vector>
 
-#include "quantize/iq/codebooks.h"
-#include "dispatch.h"
-#include "simd/fp-environment.h"
-#include "samples.h"
+#include "math/quantize/iq/codebooks.h"
+#include "cpu/dispatch.h"
+#include "cpu/fp-environment.h"
+#include "contract/samples.h"
 
 namespace quantd {
 namespace {

@@ -11,11 +11,11 @@
 #include <algorithm>
 #include <cmath>
 
-#include "backward/tuned-layer.h"
+#include "cpu/backward/tuned-layer.h"
 #include "checks/random-layer.h"
-#include "dispatch.h"
-#include "forward/forward-dispatch.h"
-#include "simd/fp-environment.h"
+#include "cpu/dispatch.h"
+#include "cpu/forward/forward-dispatch.h"
+#include "cpu/fp-environment.h"
 
 namespace quantd {
 namespace {

@@ -1,7 +1,9 @@
 // Checks the executor: every table, team size and split into micro-batches gives the same bits, and
 // none touches a byte beyond what ScratchBytes says.
 //
-//   check-executor      exit 0, or a message and exit 1
+//   check-executor              exit 0, or a message and exit 1
+//   check-executor --hashes     prints contract/suite-hashes.inc
+//   check-executor --self-test  leaves out the long layers of the suite, which are slow in an emulator
 //
 // Built with sanitizers this is the test of the executor's memory: every buffer is exactly as long
 // as it must be. The bits themselves are tested in daemon/adapters/native/forward.test.ts.
@@ -14,10 +16,12 @@
 #include <string>
 
 #include "checks/random-layer.h"
-#include "dispatch.h"
-#include "executor/executor.h"
-#include "simd/fp-environment.h"
-#include "forward/forward-dispatch.h"
+#include "cpu/dispatch.h"
+#include "cpu/executor/executor.h"
+#include "cpu/fp-environment.h"
+#include "cpu/forward/forward-dispatch.h"
+#include "contract/suite.h"
+#include "cpu/back-end.h"
 
 namespace quantd {
 namespace {
@@ -232,13 +236,41 @@ void CheckAll(const std::string& path) {
   }
 }
 
+std::string HashOn(const Kernels& kernels, const std::string& name) {
+  Team team(3);
+  CpuBackEnd cpu(kernels, *PickForward(kernels.isa), team);
+  return HashCase(cpu, name);
+}
+
+void CheckSuite(bool is_quick) {
+  for (const Kernels* const* row = RunnableKernels(); *row != nullptr; ++row) {
+    for (const std::string& name : ListSuite()) {
+      if (is_quick && name.starts_with("long")) continue;
+      if (HashOn(**row, name) != FindStoredHash(name)) Fail((name + " is wrong in " + (*row)->isa).c_str());
+    }
+    printf("%-12s whole layers and jobs as stored\n", (*row)->isa);
+  }
+}
+
+void PrintSuite() {
+  for (const std::string& name : ListSuite()) {
+    printf("{\"%s\", \"%s\"},\n", name.c_str(), HashOn(*PickKernels("scalar"), name).c_str());
+  }
+}
+
 }  // namespace
 }  // namespace quantd
 
-int main(int, char** arguments) {
+int main(int count, char** arguments) {
   const quantd::FpEnvironment controlled;
+  const std::string option = count > 1 ? arguments[1] : "";
+  if (option == "--hashes") {
+    quantd::PrintSuite();
+    return 0;
+  }
   const std::string path = std::string(arguments[0]) + ".weights";
   quantd::CheckAll(path);
   unlink(path.c_str());
+  quantd::CheckSuite(option == "--self-test");
   return 0;
 }

@@ -13,12 +13,12 @@
 #include <initializer_list>
 #include <vector>
 
-#include "dispatch.h"
-#include "forward/fixed-point.h"
-#include "simd/fp-environment.h"
-#include "forward/forward-dispatch.h"
-#include "forward/forward-samples.h"
-#include "forward/forward-self-test.h"
+#include "cpu/dispatch.h"
+#include "math/forward/statistics.h"
+#include "cpu/fp-environment.h"
+#include "cpu/forward/forward-dispatch.h"
+#include "contract/forward-samples.h"
+#include "contract/forward-self-test.h"
 #include "system/exact-fma.h"
 
 namespace quantd {

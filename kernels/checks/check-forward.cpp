@@ -17,12 +17,12 @@
 #include <new>
 #include <vector>
 
-#include "dispatch.h"
-#include "simd/fp-environment.h"
-#include "forward/forward-dispatch.h"
-#include "simd/rounding.h"
-#include "forward/forward-self-test.h"
-#include "forward/integer-self-test.h"
+#include "cpu/dispatch.h"
+#include "cpu/fp-environment.h"
+#include "cpu/forward/forward-dispatch.h"
+#include "math/simd/rounding.h"
+#include "contract/forward-self-test.h"
+#include "contract/integer-self-test.h"
 #include "checks/matmul-samples.h"
 
 namespace quantd {

@@ -17,12 +17,12 @@
 
 #include <vector>
 
-#include "dispatch.h"
-#include "simd/fp-environment.h"
-#include "job.h"
-#include "simd/rounding.h"
-#include "samples.h"
-#include "self-test.h"
+#include "cpu/dispatch.h"
+#include "cpu/fp-environment.h"
+#include "cpu/job.h"
+#include "math/simd/rounding.h"
+#include "contract/samples.h"
+#include "contract/self-test.h"
 
 namespace quantd {
 namespace {

@@ -13,10 +13,10 @@
 
 #include <vector>
 
-#include "simd/fp-environment.h"
-#include "job.h"
-#include "simd/rounding.h"
-#include "self-test.h"
+#include "cpu/fp-environment.h"
+#include "cpu/job.h"
+#include "math/simd/rounding.h"
+#include "contract/self-test.h"
 
 namespace quantd {
 namespace {

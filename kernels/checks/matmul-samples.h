@@ -4,8 +4,8 @@
 
 #include <string.h>
 
-#include "forward/forward.h"
-#include "simd/rounding.h"
+#include "math/forward/forward.h"
+#include "math/simd/rounding.h"
 
 namespace quantd {
 namespace {

@@ -7,7 +7,7 @@
 
 #include <string>
 
-#include "executor/layer.h"
+#include "layer/layer.h"
 
 namespace quantd {
 

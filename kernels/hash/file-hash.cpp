@@ -1,7 +1,7 @@
 #include "hash/file-hash.h"
 
 #include "hash/read-ahead.h"
-#include "stopwatch.h"
+#include "system/stopwatch.h"
 #include "system/system.h"
 
 namespace quantd {

@@ -6,7 +6,7 @@
 
 #include <vector>
 
-#include "job.h"
+#include "cpu/job.h"
 
 namespace quantd {
 

@@ -1,6 +1,6 @@
 // The inner loop of merge.cpp. Each lane is a column, so the width changes no bit.
-#include "quantize/quantizers.h"
-#include "simd/lanes.h"
+#include "math/quantize/quantizers.h"
+#include "math/simd/lanes.h"
 
 namespace quantd::QUANTD_ISA {
 

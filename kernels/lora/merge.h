@@ -7,7 +7,7 @@
 #ifndef QUANTD_LORA_MERGE_H_
 #define QUANTD_LORA_MERGE_H_
 
-#include "kernels.h"
+#include "math/kernels.h"
 
 namespace quantd {
 

@@ -16,16 +16,22 @@
 #endif
 #define FROM_FIRST_VERSION(name) __asm__(".symver first_" #name "," #name "@" FIRST_VERSION)
 
+FROM_FIRST_VERSION(dlopen);
+FROM_FIRST_VERSION(dlsym);
 FROM_FIRST_VERSION(pthread_create);
 FROM_FIRST_VERSION(pthread_join);
 FROM_FIRST_VERSION(pthread_once);
 
 extern "C" {
 using Thread = unsigned long;
+void* first_dlopen(const char*, int);
+void* first_dlsym(void*, const char*);
 int first_pthread_create(Thread*, const void*, void* (*)(void*), void*);
 int first_pthread_join(Thread, void**);
 int first_pthread_once(int*, void (*)());
 
+void* dlopen(const char* name, int flags) { return first_dlopen(name, flags); }
+void* dlsym(void* library, const char* name) { return first_dlsym(library, name); }
 int pthread_create(Thread* thread, const void* attributes, void* (*begin)(void*), void* argument) {
   return first_pthread_create(thread, attributes, begin, argument);
 }

@@ -1,4 +1,5 @@
 // Implements system.h for Linux and macOS.
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -10,7 +11,6 @@
 #include <unistd.h>
 
 #if defined(__APPLE__)
-#include <dlfcn.h>
 #include <pthread.h>
 #include <sys/mount.h>
 #include <sys/sysctl.h>
@@ -24,7 +24,6 @@
 #include "system/system.h"
 
 #if !defined(__APPLE__)
-// Calling dlsym instead would require glibc 2.34.
 extern "C" [[gnu::weak, gnu::visibility("default")]] int SHA256_Update(void*, const void*, size_t);
 #endif
 
@@ -177,6 +176,10 @@ void PrefetchMapped(void* memory, size_t size) {
     madvise(static_cast<char*>(memory) + done, bytes, MADV_WILLNEED);
   }
 }
+
+void* OpenLibrary(const char* name) { return dlopen(name, RTLD_NOW | RTLD_LOCAL); }
+
+void* FindFunction(void* library, const char* name) { return dlsym(library, name); }
 
 double ThreadCpuSeconds() {
   timespec now;

@@ -74,6 +74,13 @@ void Unmap(void* memory, size_t size);
 void PrefetchMapped(void* memory, size_t size);
 void AdviseHugePages(void* memory, size_t size);
 
+// ---- libraries ----
+
+// Loads a shared library for good, or returns null. Windows looks for a bare name only in System32.
+void* OpenLibrary(const char* name);
+// Null if the library has no such function.
+void* FindFunction(void* library, const char* name);
+
 // ---- threads and the CPU ----
 
 enum class Priority {

@@ -223,6 +223,12 @@ double ThreadCpuSeconds() {
 
 bool RequestAmx() { return false; }
 
+void* OpenLibrary(const char* name) { return LoadLibraryExA(name, nullptr, LOAD_LIBRARY_SEARCH_SYSTEM32); }
+
+void* FindFunction(void* library, const char* name) {
+  return reinterpret_cast<void*>(GetProcAddress(static_cast<HMODULE>(library), name));
+}
+
 OpenSslUpdate FindOpenSslSha256() {
   const FARPROC found = GetProcAddress(GetModuleHandleW(nullptr), "SHA256_Update");
   return reinterpret_cast<OpenSslUpdate>(reinterpret_cast<void*>(found));

@@ -37,7 +37,7 @@ const objectsByPlatform = {
   ),
   // The other sources do not depend on the system, and the build for Windows compiles them for x86-64.
   'darwin-x64': plan('x86_64', ['avx2']).filter(({ source }) =>
-    /^(system\/|dispatch)/.test(source),
+    /^(system\/|cpu\/dispatch)/.test(source),
   ),
 };
 

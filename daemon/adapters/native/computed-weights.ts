@@ -118,7 +118,7 @@ async function writeFully(descriptor: number, bytes: Uint8Array, offset: number)
   }
 }
 
-function openUnlinked(): number {
+export function openUnlinked(): number {
   const path = join(tmpdir(), `quantd-${randomUUID()}`);
   const descriptor = openSync(path, 'wx+', 0o600);
   unlinkSync(path);

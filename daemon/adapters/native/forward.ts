@@ -16,6 +16,7 @@ import type {
   PlacedWeight,
   PlanRegisters,
   RopeAngles,
+  Weight,
   WeightPiece,
 } from '../../ports/index.ts';
 import type { LayerNumbers, TunedLayer, TuningKernels } from '../../ports/tuning.ts';
@@ -60,6 +61,25 @@ interface NativeForward {
 export interface ForwardAddon extends TuningKernels {
   /** All instruction sets that were built and that this CPU supports. */
   readonly isas: readonly string[];
+  prepareLayer(...wanted: Parameters<TuningKernels['prepareLayer']>): Promise<AddonLayer>;
+  /** How a graphics card would run the layer within so much memory; undefined if it cannot. It needs no weights. */
+  planOnGpu(layer: Layer, limits: GpuLayerLimits): GpuLayerPlan | undefined;
+}
+
+export interface AddonLayer extends TunedLayer {
+  /** The arguments with which a graphics card runs the micro-batch on this layer's weights. */
+  describe(job: LayerJob): [forward: object, job: object];
+}
+
+interface GpuLayerLimits {
+  readonly chunks: number;
+  readonly positions: number;
+  readonly budgetBytes: number;
+}
+
+interface GpuLayerPlan {
+  readonly sliceChunks: number;
+  readonly bytes: number;
 }
 
 /**
@@ -88,6 +108,12 @@ export function loadForward({ planRegisters, ...options }: ForwardOptions): Forw
         throw loadFault(error, weights);
       }
     },
+    planOnGpu: (layer, limits) => {
+      const plan = fromAddon(options.addonPath, 'planGpuLayer') as (
+        ...asked: [layer: object, limits: GpuLayerLimits]
+      ) => GpuLayerPlan | undefined;
+      return plan(shapesOf(layer, limits.positions, planRegisters), limits);
+    },
     embed: async (table, tokens, factor, into, isRounded) => {
       const { selected, rows } = selectRows(table, tokens);
       const stored = await storeComputed([selected], loading);
@@ -110,7 +136,7 @@ function preparedLayer(
   layer: Layer,
   { states, weight }: Numbers,
   stored: MappedWeights,
-): TunedLayer {
+): AddonLayer {
   const inOrder = (state: LayerJob['state']): Float32Array[] =>
     states.map((register) => {
       const numbers = state.get(register);
@@ -135,11 +161,17 @@ function preparedLayer(
       gradients: gradients?.factors.get(tensor),
     })),
   });
+  const numbered = ({ state, rounded, ...job }: LayerJob): object => ({
+    ...job,
+    layer: number,
+    state: inOrder(state),
+    rounded: rounded?.map(weight),
+  });
   return {
     scratchBytes: (chunks, positions) => native.scratchBytes(number, chunks, positions),
-    run: async ({ state, ...job }: LayerJob, signal) => {
-      const rounded = job.rounded?.map(weight);
-      const ubatch = { ...job, layer: number, state: inOrder(state), rounded };
+    describe: (job) => [native, numbered(job)],
+    run: async (job, signal) => {
+      const ubatch = numbered(job);
       return { bad: await pass(() => native.run(ubatch), signal) };
     },
     forward: async (positions, values, signal) => {
@@ -228,6 +260,22 @@ function specOf(
     ),
     ...numberTables(layer.operations, tables, named),
   };
+}
+
+/** The layer with weights and tables that have their shapes, but no numbers. */
+function shapesOf(layer: Layer, positions: number, planRegisters: PlanRegisters): object {
+  const weights = layer.weights.map(({ tensor, shape, isKeptF32, inputBlock }) => {
+    const [, rows = 1, matrices = 1] = shape;
+    const weight: Weight = { tensor, shape, isKeptF32, inputBlock, type: 'BF16' };
+    return { weight, pieces: [{ path: '', offset: 0, rows: rows * matrices }] };
+  });
+  const tables: RopeAngles[] = [];
+  for (const operation of layer.operations) {
+    if (!('table' in operation) || operation.table === undefined) continue;
+    const angles = new Float32Array((positions * (operation.rotated ?? operation.width)) / 2);
+    tables[operation.table] = { cosine: angles, sine: angles };
+  }
+  return specOf(layer, weights, tables, nameNumbers(layer, weights, planRegisters));
 }
 
 /**

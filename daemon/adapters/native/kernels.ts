@@ -48,6 +48,7 @@ interface ThreadSeconds {
 }
 
 export interface Addon extends Kernels, MergeKernels, TransferKernels, FileHasher, PageMemory {
+  sumExtent(blocks: Uint8Array): Promise<Uint8Array>;
   readonly lockFile: LockDescriptor;
   readonly mapFile: MapFile;
   sha256Step: StepHasher['sha256Step'];
@@ -173,12 +174,17 @@ export function loadFileLock(addonPath: string): LockDescriptor {
  * @throws FaultError of kernel-faults.ts
  */
 export function construct<Native>(
-  name: 'Kernels' | 'ForwardKernels',
+  name: 'Kernels' | 'ForwardKernels' | 'Gpu',
   { addonPath, threads, isa = process.env['QUANTD_ISA'] }: KernelOptions,
+  more: object = {},
 ): Native {
   const Constructor = fromAddon(addonPath, name) as NativeConstructor<Native>;
   try {
-    return new Constructor({ threads, ...(isa === undefined || isa === '' ? {} : { isa }) });
+    return new Constructor({
+      ...more,
+      threads,
+      ...(isa === undefined || isa === '' ? {} : { isa }),
+    });
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ISA_UNAVAILABLE') {
       throw new FaultError(kernelFaults.isaUnavailable, { why: error.message }, { cause: error });

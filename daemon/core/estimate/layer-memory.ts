@@ -3,7 +3,7 @@
  *
  *   Layer + tokens + threads ──▶ scratchBytesMost ──▶ bytes that are enough
  *
- * The executor reports the exact amount once it has the weights (kernels/executor/executor.cpp). This mirrors
+ * The executor reports the exact amount once it has the weights (kernels/cpu/executor/executor.cpp). This mirrors
  * its buffers, each at the maximum over all instruction sets, so the result is an upper bound.
  */
 

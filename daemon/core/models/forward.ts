@@ -1,10 +1,10 @@
 /**
  * Represents a model's forward pass as data: each layer is a list of operations over registers.
  *
- *   ModelFamily.forward(checkpoint) ──▶ Forward ──▶ native executor (kernels/executor/executor.h), plan of stages
+ *   ModelFamily.forward(checkpoint) ──▶ Forward ──▶ native executor (kernels/cpu/executor/executor.h), plan of stages
  *
  * A register holds a fixed number of values per token (row-major: token after token, binary32). Operations are
- * carried out in order; what each one computes, to the bit, is kernels/DET-1.md.
+ * carried out in order; what each one computes, to the bit, is kernels/contract/DET-1.md.
  * Read next: operations.ts, then kit/layer-builder.ts, with which a family writes such lists.
  */
 

@@ -1,4 +1,4 @@
-/** The operations of a layer (see forward.ts). Each cites the section of kernels/DET-1.md that defines it. */
+/** The operations of a layer (see forward.ts). Each cites the section of kernels/contract/DET-1.md that defines it. */
 
 /** The name of a register. */
 export type Register = string;

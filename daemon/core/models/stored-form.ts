@@ -1,7 +1,7 @@
 /**
  * Describes how the rows of a checkpoint's tensor differ from those in the GGUF.
  *
- *   a family's table ──▶ StoredForm ──▶ row groups, unit ids, leases ──▶ kernels/dequantize/stored-rows.h
+ *   a family's table ──▶ StoredForm ──▶ row groups, unit ids, leases ──▶ kernels/layer/stored-rows.h
  *
  * The kernels undo it whenever they read rows, for blocks and for a forward pass alike, so nothing is converted
  * on disk first.

@@ -316,7 +316,7 @@ function hasValidStride(
   return partRows === undefined && start + (form?.isTransposed ? columns : rowsPerSlice) <= stride;
 }
 
-/** As the kernels want it (kernels/dequantize/stored-rows.cpp). */
+/** As the kernels want it (kernels/layer/stored-rows.cpp). */
 function hasValidForm(leased: LeasedTask, columns: number, rowsPerSlice: number): boolean {
   const form = leased.form as StoredForm | undefined;
   if (form === undefined) return true;

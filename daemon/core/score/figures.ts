@@ -1,7 +1,7 @@
 /**
  * Computes the summary statistics of comparing a file with its source.
  *
- *   four numbers per token (kernels/DET-1.md, "Comparison") ──▶ scoreOf ──▶ FileScore
+ *   four numbers per token (kernels/contract/DET-1.md, "Comparison") ──▶ scoreOf ──▶ FileScore
  */
 
 import type { Figure, Figures, FileScore } from '../../../proto/events/score.ts';

@@ -4,7 +4,7 @@
  *   (largest, sum, target's logit) of each token ──▶ losses of the second half of each chunk ──▶ sums
  *
  * A token counts if at least half a chunk precedes it and one token follows it, as in llama-perplexity.
- * Numbers: kernels/DET-1.md, "Perplexity".
+ * Numbers: kernels/contract/DET-1.md, "Perplexity".
  */
 
 import { assert } from '../../util/assert.ts';

@@ -21,7 +21,7 @@ const NUMBERS_PER_FACTOR = 12;
 const STORED_NUMBERS_PER_FACTOR = 4;
 // A register has some versions, and a gradient.
 const VERSIONS = 4;
-// Of each of the two models, as in kernels/backward/token-adjoints.h.
+// Of each of the two models, as in kernels/cpu/backward/token-adjoints.h.
 const LOGITS_MAX = 2 ** 25;
 
 export interface TuningWork {

@@ -80,7 +80,7 @@ function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
 
 function openOwnWeights(of: Measuring, ports: MeasurePorts) {
   const { reference, forward, model, chains, calibration } = of;
-  const embeddingKernels = guardMappedWeights(ports.openForward(EMBEDDING_THREADS));
+  const embeddingKernels = guardMappedWeights(ports.openForward({ threads: EMBEDDING_THREADS }));
   const locatePieces = (
     wanted: readonly WeightSource[],
     passed: PassedModel,

@@ -28,6 +28,7 @@ import type {
   DurableFolders,
   FinishedFiles,
   ForwardKernels,
+  ForwardOptions,
   FragmentStore,
   Kernels,
   Network,
@@ -55,7 +56,7 @@ import { SumsStore } from './sums-store.ts';
 /** What a daemon needs to measure, for its own runs and those of others. */
 export interface MeasureTools {
   /** Starts threads of its own at each call; the caller closes it. */
-  readonly openForward: (threads?: number) => ForwardKernels;
+  readonly openForward: (options?: ForwardOptions) => ForwardKernels;
   /** As Hello.multiplicationsPerSecond, for all threads that this machine's runs may use. */
   readonly multiplicationsPerSecond: () => Promise<number>;
   readonly measurements: DurableFolders;

@@ -5,7 +5,7 @@
  *
  * While one micro-batch is computed, the next is fetched and the last one stored. While weights are arriving,
  * more of them go as far as they can, and each layer still sees them in order. Micro-batches and slices
- * change only the time, not the result. Read next: ubatch-plan.ts; kernels/DET-1.md defines what a layer
+ * change only the time, not the result. Read next: ubatch-plan.ts; kernels/contract/DET-1.md defines what a layer
  * computes.
  */
 
@@ -25,7 +25,7 @@ import {
 } from '../../core/score/passes.ts';
 import { encodePeaks } from '../../core/score/peaks.ts';
 import { ProbePrefix } from '../../core/score/probe-prefix.ts';
-import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
+import type { Clock, ForwardKernels, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { Deferred } from '../../util/deferred.ts';
@@ -36,6 +36,7 @@ import { inputName, inputsOf, type StageIo, stageRegisters } from './stage-io.ts
 import {
   LEASES_AT_A_TIME,
   passMemory,
+  planGpuUbatches,
   planUbatches,
   UBATCHES_IN_MEMORY,
   type UbatchPlan,
@@ -91,6 +92,7 @@ export interface StageRunnerParts {
   readonly sourceBytes: (layer: number) => number;
   readonly clock: Pick<Clock, 'now'>;
   readonly threads: number;
+  readonly runsOnGpu?: ForwardKernels['runsOnGpu'];
   /** Passes that overlap take turns at it. */
   readonly processor: Semaphore;
 }
@@ -239,7 +241,9 @@ export class StageRunner {
     if (task.rank === undefined) await arriving;
     else arriving.catch(fail);
     const registers = stageRegisters(this.#parts.model, indexes);
-    const plan = this.#plan(task, io, prepared, registers);
+    const layers = this.#parts.model.layers.slice(task.from, task.to);
+    const isOnGpu = (await this.#parts.runsOnGpu?.(layers)) === true;
+    const plan = this.#plan(task, io, prepared, registers, isOnGpu);
     if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
     const empty = { sums: new Map(), bad: new Set<number>(), ubatches: 0, computeMs: 0 };
     return { ...task, prepared, registers, plan, io, signal, ...empty };
@@ -250,6 +254,7 @@ export class StageRunner {
     io: StageIo,
     prepared: readonly PreparedLayer[],
     registers: readonly ActivationRegister[],
+    isOnGpu: boolean,
   ): UbatchPlan {
     const { model, cacheBytes, sourceBytes, threads } = this.#parts;
     const { memoryBytes, memoryBytesMax } = passMemory(this.#parts, task.rank !== undefined);
@@ -259,7 +264,7 @@ export class StageRunner {
     let weights = 0;
     for (let index = task.from; index < task.to; index++) weights += sourceBytes(index);
     const missing = model.layers.slice(task.from + prepared.length, task.to);
-    return planUbatches({
+    return (isOnGpu ? planGpuUbatches : planUbatches)({
       chunks: task.chunks.length,
       positions,
       stateBytes: stateBytes(registers, positions),
@@ -407,6 +412,7 @@ export class StageRunner {
     const layer = model.layers[index];
     const prepared = stage.prepared[index - stage.from];
     assert(layer !== undefined && prepared !== undefined, `layer ${index} has arrived`);
+    const isFirst = !stage.sums.has(index);
     const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
     const isCounted = account !== undefined || !hasLayerResults(model);
@@ -415,8 +421,9 @@ export class StageRunner {
       const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
       await this.#takeTurn(stage);
       const job = this.#job(layer, index, ubatch, at, chunks);
+      const areSumsEmpty = isFirst && at === 0;
       const startMs = clock.now();
-      const { bad } = await prepared.run({ ...job, ...sums }, stage.signal);
+      const { bad } = await prepared.run({ ...job, ...sums, areSumsEmpty }, stage.signal);
       stage.computeMs += clock.now() - startMs;
       for (const slot of bad) stage.bad.add(ubatch.chunks[at + slot] ?? 0);
       if (bad.length > 0) return;

@@ -27,6 +27,7 @@ import type { Pass } from '../../core/score/passes.ts';
 import type {
   Clock,
   ForwardKernels,
+  ForwardOptions,
   Kernels,
   Links,
   PreparedLayer,
@@ -53,7 +54,7 @@ export interface StagePorts extends BegunPorts {
   readonly kernels: Pick<Kernels, 'sha256'>;
   /** Passes that overlap take turns at it. */
   readonly processor: Semaphore;
-  readonly openForward: () => ForwardKernels;
+  readonly openForward: (options?: ForwardOptions) => ForwardKernels;
   /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
   /** The limit for a layer that needs more; undefined if the user has set the limit. */
@@ -133,7 +134,7 @@ export class Stage {
     this.model = model;
     this.#ports = ports;
     this.#of = of;
-    this.#kernels = guardMappedWeights(ports.openForward());
+    this.#kernels = guardMappedWeights(ports.openForward({ mayUseGpu: true }));
     const weights = Promise.resolve(this.#openWeights(of.first));
     this.#variants.set(index, { weights, leases: 0 });
     this.begun = new BegunGroups(of.run, model, ports);
@@ -143,6 +144,7 @@ export class Stage {
       model,
       sourceBytes,
       threads: this.#kernels.threads,
+      runsOnGpu: this.#kernels.runsOnGpu,
     });
   }
 

@@ -46,6 +46,7 @@ export const UBATCHES_IN_MEMORY = 3;
 export const LEASES_AT_A_TIME = 2;
 // So each expert gets a few hundred tokens, and its weights are read once for all of them.
 const SLICE_TOKENS = 4096;
+const REPEATED_TOKENS = 512;
 
 // The search, the calibration and the score each have one.
 const OVERLAPPING_PASSES = 3;
@@ -79,6 +80,17 @@ export function planUbatches(offered: UbatchSizes): UbatchPlan {
     if (fits) return planOf(largestUbatch(sizes, slice, ubatchMax), slice);
   }
   throw notEnoughMemory({ positions, needed: leastUbatchBytes(sizes), limit: memoryBytes });
+}
+
+/** A graphics card cuts its own slices. The CPU needs scratch memory only for the chunks that it repeats. */
+export function planGpuUbatches(offered: UbatchSizes): UbatchPlan {
+  const { positions, scratchBytes } = offered;
+  const repeated = Math.ceil(REPEATED_TOKENS / positions);
+  const plan = planUbatches({
+    ...offered,
+    scratchBytes: (chunks) => scratchBytes(Math.min(chunks, repeated)),
+  });
+  return { ...plan, sliceChunks: plan.waveChunks };
 }
 
 /** A large layer gets the usual amount on top of its minimum, so that slices can have several chunks. */

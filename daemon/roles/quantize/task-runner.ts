@@ -243,6 +243,7 @@ export class TaskRunner {
       moments: task.moments?.values,
       gramSpan: task.moments?.span,
       headGram: headGramOf(task),
+      mayUseGpu: true,
       targets: targets.map(({ extent: { type, isRefined, keepsGrid }, into }) => {
         return { type: blockTypes[type].id, isRefined, keepsGrid, into };
       }),

@@ -8,7 +8,7 @@
 import type { Layer, Operation, Register, Statistic, TensorName } from '../forward.ts';
 import { registersOf } from './registers.ts';
 
-/** As in kernels/refine/head-feedback.h. */
+/** As in kernels/blocks/head-feedback.h. */
 const HEAD_WIDTH_MAX = 512;
 
 /** How a matmul's output becomes queries or keys. */

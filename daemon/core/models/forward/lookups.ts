@@ -1,5 +1,5 @@
 /**
- * Selects the rows that the tokens of a chunk look up in a table, kernels/DET-1.md §11 and §17.
+ * Selects the rows that the tokens of a chunk look up in a table, kernels/contract/DET-1.md §11 and §17.
  *
  *   Lookup + token ids ──▶ rowsOf ──▶ the kernels read those rows ──▶ checkRows
  */

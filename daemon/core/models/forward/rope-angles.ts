@@ -5,7 +5,7 @@
  *
  * Math libraries differ in their last bits, and these numbers are part of a measurement that machines make
  * together. So they are computed here from +, −, ×, ÷ in binary64 alone, whose results IEEE 754 fixes. The
- * steps below are the definition that kernels/DET-1.md §7 and §11 refer to. Errors are within 2 units in the
+ * steps below are the definition that kernels/contract/DET-1.md §7 and §11 refer to. Errors are within 2 units in the
  * last place of binary64.
  */
 

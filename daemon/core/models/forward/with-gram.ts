@@ -14,7 +14,7 @@ import type { Layer, Operation, Register, Statistic } from '../forward.ts';
 
 // The width of the smallest blocks that can be refined.
 const BLOCK_COLUMNS = 32;
-// As in kernels/refine/refine.h: wider inputs are split, so that time and memory grow only with their width.
+// As in kernels/cpu/refine.h: wider inputs are split, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;
 export const SPAN_STEP = 256;
 // The Gram matrix of a down projection up to this width is cheap enough to keep whole.

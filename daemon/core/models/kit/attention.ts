@@ -1,5 +1,5 @@
 /**
- * The block of grouped-query attention with RoPE, kernels/DET-1.md §7 and §8.
+ * The block of grouped-query attention with RoPE, kernels/contract/DET-1.md §7 and §8.
  *
  *   projections ──▶ norms of q and k ──▶ RoPE ──▶ attention ──▶ gate ──▶ output projection
  *

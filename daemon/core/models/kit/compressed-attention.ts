@@ -2,7 +2,7 @@
  * The attention block of DeepSeek V4: a sliding window, and a summary of each earlier block of positions.
  *
  *   x ──▶ queries, one key that is also the value ──▶ attention ──▶ RoPE back ──▶ output in groups
- *    └──▶ compressor (kernels/DET-1.md §16) ──▶ summaries ──┘
+ *    └──▶ compressor (kernels/contract/DET-1.md §16) ──▶ summaries ──┘
  */
 
 import type { Register } from '../forward.ts';

@@ -1,5 +1,5 @@
 /**
- * The feed-forward blocks: a gated MLP, and a mixture of experts (kernels/DET-1.md §9 and §10).
+ * The feed-forward blocks: a gated MLP, and a mixture of experts (kernels/contract/DET-1.md §9 and §10).
  *
  *   x ──▶ router ──▶ routing ──▶ experts ──▶ branch
  *

@@ -1,5 +1,5 @@
 /**
- * The blocks of linear attention (gated delta rule), kernels/DET-1.md §13.
+ * The blocks of linear attention (gated delta rule), kernels/contract/DET-1.md §13.
  *
  *   matmuls ──▶ convolution ──▶ q, k, v ──▶ gated delta recurrence ──▶ norm, gate ──▶ matmul
  *

@@ -1,0 +1,107 @@
+/** A graphics card that has been found and tested. Its process runs only while it has work. */
+
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { hasNvidiaDriver } from '../../../kernels/gpu/find-driver.mjs';
+import { fromAddon, type KernelOptions } from '../native/kernels.ts';
+import {
+  type CardInfo,
+  type CardProcess,
+  type NativeCard,
+  type ProcessOptions,
+  type Speeds,
+  startCardProcess,
+} from './card-process.ts';
+
+/** What tests and benchmarks can change, as JSON in QUANTD_GPU_TEST. */
+export interface GpuTestOptions
+  extends Pick<ProcessOptions, 'library' | 'patienceMs' | 'launchOperations'> {
+  readonly skipsBenchmark?: boolean;
+  readonly checkedShare?: number;
+  readonly idleMs?: number;
+}
+
+export interface CardOptions extends KernelOptions, GpuTestOptions {}
+
+export function readTestOptions({ QUANTD_GPU_TEST = '' }: NodeJS.ProcessEnv): GpuTestOptions {
+  return QUANTD_GPU_TEST === '' ? {} : JSON.parse(QUANTD_GPU_TEST);
+}
+
+export const hasDriver = ({ library }: GpuTestOptions): boolean =>
+  library !== undefined || hasNvidiaDriver();
+
+/** The card gives other bytes than the CPU for a case of the suite. */
+export class WrongHash extends Error {
+  override readonly name = 'WrongHash';
+}
+
+export class Card {
+  readonly #options: ProcessOptions;
+  readonly #passed = new Set<string>();
+  #process: CardProcess | undefined;
+  #info: CardInfo | undefined;
+
+  constructor(options: CardOptions, index: number | undefined) {
+    const modules = join(dirname(options.library ?? options.addonPath), 'ptx');
+    this.#options = { ...options, modules, index };
+  }
+
+  /** False if the kernels were built without clang. */
+  get hasKernels(): boolean {
+    return existsSync(this.#options.modules);
+  }
+
+  /** Undefined until it has been opened. */
+  get info(): CardInfo | undefined {
+    return this.#info;
+  }
+
+  /** The stored hashes of kernels/contract/suite.h, by the names of their cases. */
+  get suite(): Readonly<Record<string, string>> {
+    return fromAddon(this.#options.addonPath, 'suiteHashes') as Record<string, string>;
+  }
+
+  /** Starts its process if that has ended. One caller at a time. @throws CardFailure */
+  async open(): Promise<NativeCard> {
+    if (this.#process !== undefined) return this.#process.native;
+    const started = startCardProcess({
+      ...this.#options,
+      index: this.#info?.index ?? this.#options.index,
+    });
+    this.#process = started;
+    this.#info = await started.native.open();
+    return started.native;
+  }
+
+  /** Runs those cases of the suite that it has not passed yet. @throws WrongHash, CardFailure */
+  async test(names: Iterable<string>): Promise<void> {
+    for (const name of names) {
+      if (this.#passed.has(name)) continue;
+      const hash = await (await this.open()).hash(name);
+      if (hash !== this.suite[name]) throw new WrongHash(`it has failed the self-test "${name}"`);
+      this.#passed.add(name);
+    }
+  }
+
+  /** Each format is tested only when it is needed, since the driver takes seconds to compile it. */
+  testLayers(): Promise<void> {
+    return this.test(Object.keys(this.suite).filter((name) => name.includes('layer')));
+  }
+
+  /** @param types ids of block types */
+  testTypes(types: readonly number[]): Promise<void> {
+    const names = fromAddon(this.#options.addonPath, 'suiteCaseOfType') as Record<number, string>;
+    return this.test(types.flatMap((type) => names[type] ?? []));
+  }
+
+  /** @throws CardFailure */
+  async time(): Promise<Speeds> {
+    return (await this.open()).time();
+  }
+
+  /** Ends its process, which frees all its memory. */
+  close(): void {
+    this.#process?.end();
+    this.#process = undefined;
+  }
+}

@@ -1,0 +1,43 @@
+// Tests every kernel against a stored hash, so that a broken CPU, emulator or build is found before
+// it computes a block. Two tables of one process are never merely compared with each other: under a
+// wrong floating-point state both would be wrong alike.
+#ifndef QUANTD_SELF_TEST_H_
+#define QUANTD_SELF_TEST_H_
+
+#include "cpu/dispatch.h"
+
+namespace quantd {
+
+// SHA-256 of the output of a kernel, which must exist, for every kind of sample: a NUL-terminated
+// hex string.
+void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
+                char hash[2 * kSha256Bytes + 1]);
+
+// The name under which the hash of HashFarValues is stored, beside those of the formats.
+inline constexpr char kFarValues[] = "far values";
+
+// SHA-256 of the affine formats' blocks for outliers with zero importance. It is separate because
+// 0.1.0 computes different blocks only for these.
+void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
+inline constexpr char kRefined[] = "refined";
+
+// SHA-256 of refined blocks of every format that has them.
+void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
+inline constexpr char kScaled[] = "scaled";
+
+// SHA-256 of refined blocks of scaled channels, and of kept grids.
+void HashScaled(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
+// SHA-256 of the floats that random blocks of a format stand for.
+void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
+                     char hash[2 * kSha256Bytes + 1]);
+
+// Null when every kernel of the table, those of the forward pass that go with it, and every SHA-256
+// implementation give what is stored; otherwise the name of the first that does not.
+const char* RunSelfTest(const Kernels& kernels);
+
+}  // namespace quantd
+
+#endif

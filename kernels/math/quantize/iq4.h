@@ -1,0 +1,14 @@
+// IQ4_NL, IQ4_XS (iq4.cpp).
+#ifndef QUANTD_QUANTIZE_IQ4_H_
+#define QUANTD_QUANTIZE_IQ4_H_
+
+#include "math/quantize/quantizers.h"
+
+namespace quantd::QUANTD_ISA {
+
+QuantizeFunction QuantizeIQ4_NL;
+QuantizeFunction QuantizeIQ4_XS;
+
+}  // namespace quantd::QUANTD_ISA
+
+#endif
