@@ -8,7 +8,7 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
-import { writeTwoLayers } from '../support/checkpoints/real-shapes.ts';
+import { writeLayers } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const TIMEOUT_MS = 2 * 60 * 60 * 1000;
@@ -23,7 +23,7 @@ test.for(['gemma-4-26B-A4B-it', 'Qwen3-32B'])(
     const oracle = openOracle();
     onTestFinished(() => oracle.close().then(scratch.remove));
     const [source, out] = [join(scratch.path, model), join(scratch.path, 'out')];
-    await writeTwoLayers(model, source);
+    await writeLayers(model, source, 2);
     const best = ['--type', 'Q4_K_M', '--best', '--chunks', '4', '--score-chunks', '1'];
     const { stdout } = await mustRunQuantd(['quantize', source, ...best, '--out', out, '--solo'], {
       timeoutMs: TIMEOUT_MS,

@@ -8,7 +8,7 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
-import { writeTwoLayers } from '../support/checkpoints/real-shapes.ts';
+import { writeLayers } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 
 const MODEL = 'gemma-4-26B-A4B-it';
@@ -19,7 +19,7 @@ test(`two layers of ${MODEL} are trained`, { timeout: timeoutMs }, async ({ skip
   const scratch = await makeScratch('tune-widths');
   onTestFinished(scratch.remove);
   const at = (name: string): string => join(scratch.path, name);
-  await writeTwoLayers(MODEL, at(MODEL));
+  await writeLayers(MODEL, at(MODEL), 2);
   const run = (...args: string[]) => mustRunQuantd([...args, '--solo', '--json'], { timeoutMs });
   await run('quantize', at(MODEL), '--type=Q4_0', '--out', at('plain.gguf'));
   const short = ['--steps=1', '--ctx=16', '--score-chunks=0'];

@@ -2,7 +2,7 @@
  * Writes checkpoints with the config and the tensor shapes of published models (fixtures/real-shapes).
  *
  *   writeSparseModel     the whole model; its weights are holes, so it can be planned but not run
- *   writeTwoLayers       two of its layers with generated weights, which can be run
+ *   writeLayers          some or all of its layers with generated weights, which can be run
  *   generateRealShapes   the whole model with generated weights, which are not stored
  */
 
@@ -185,12 +185,19 @@ export async function generateRealShapes(model: string): Promise<VirtualCheckpoi
   };
 }
 
-/** The first and the last layer of a BF16 model, with its embeddings and its head. */
-export async function writeTwoLayers(model: string, directory: string): Promise<void> {
+/**
+ * The first layers and the last one of a BF16 model, with its embeddings and its head. That keeps the order of its
+ * layer types, and Gemma still ends with full attention.
+ *
+ * @param count all layers if it is undefined, or more than the model has
+ */
+export async function writeLayers(model: string, directory: string, count?: number): Promise<void> {
   const listing = await readListing(model);
   const config = JSON.parse(await readFile(join(REAL_SHAPES, model, 'config.json'), 'utf8'));
   const text = config.text_config ?? config;
-  const kept = [0, text.num_hidden_layers - 1];
+  const last: number = text.num_hidden_layers - 1;
+  const length = count === undefined ? last : Math.min(count - 1, last);
+  const kept = [...Array.from({ length }, (_, layer) => layer), last];
   text.num_hidden_layers = kept.length;
   text.layer_types &&= kept.map((layer) => text.layer_types[layer]);
   const tensors = listing.tensors.flatMap(({ name, shape }): TensorSpec[] => {
@@ -201,6 +208,7 @@ export async function writeTwoLayers(model: string, directory: string): Promise<
   });
   await mkdir(directory, { recursive: true });
   const weights = new RepeatedWeights(seededRandom(1));
+  // As one row, a tensor of experts is filled completely.
   await writeSparseShard(join(directory, 'model.safetensors'), tensors, (tensor) =>
     weights.pieces({ ...tensor, shape: [tensor.shape.reduce((product, size) => product * size)] }),
   );
