@@ -12,7 +12,7 @@ const EXIT_CODES = {
 export type RestartCause = keyof typeof EXIT_CODES;
 
 /** They would override the stored limits. */
-const OWN_LIMITS = ['--threads', '--ram'];
+const OWN_LIMITS = ['--threads', '--ram', '--gpu'];
 
 /** The last step of a daemon that restarts; undefined if it ends with its command anyway. */
 export function exitForRestart(

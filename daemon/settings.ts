@@ -28,7 +28,7 @@ import type { MachineSettings } from './cluster/open-cluster.ts';
 import type { Peering } from './cluster/reachability.ts';
 
 export interface Settings extends MachineSettings {
-  /** Threads, memory and disk for this daemon alone, which are not stored. */
+  /** Threads, memory, disk and graphics card for this daemon alone, which are not stored. */
   readonly ownLimits: LimitOptions;
   /** The name from the command line, if it gives one. */
   readonly nameGiven: string | undefined;
@@ -147,8 +147,9 @@ export function parseLog(wanted = ''): boolean {
   });
 }
 
-type Named = 'addon' | 'data' | 'name' | 'ram' | 'disk' | 'threads' | 'peering' | 'idle' | 'manner';
-type Values = Partial<Record<Named | 'limits', string>> & {
+type Named = 'addon' | 'data' | 'name' | 'peering' | 'idle' | 'manner' | 'limits';
+type OwnLimit = 'ram' | 'disk' | 'threads' | 'gpu';
+type Values = Partial<Record<Named | OwnLimit, string>> & {
   child?: boolean;
   resume?: boolean;
   lan?: boolean;
@@ -172,6 +173,7 @@ function readArguments(argv: readonly string[]): { values: Values } {
         ram: { type: 'string' },
         disk: { type: 'string' },
         threads: { type: 'string' },
+        gpu: { type: 'string' },
         child: { type: 'boolean' },
         idle: { type: 'string' },
         resume: { type: 'boolean' },

@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import * as z from 'zod';
 import { CLUSTER_FILE_VERSION, clusterFile } from '../../proto/formats/cluster-file.ts';
+import { LIMITS_FILE_VERSION, limitsFile } from '../../proto/formats/limits-file.ts';
 import {
   attestationLine,
   LOCK_SCHEMA,
@@ -44,6 +45,7 @@ const FORMATS: [string, z.ZodType, number, { number: number; fields: string }][]
   ['request of a run record', runRequest, RECORD_VERSION, { number: 6, fields: '04123dff199e' }],
   ['spread record', spreadState, SPREAD_STATE_VERSION, { number: 1, fields: '3ef3503ccf9e' }],
   ['cluster file', clusterFile, CLUSTER_FILE_VERSION, { number: 1, fields: 'd0f09974512d' }],
+  ['limits', limitsFile, LIMITS_FILE_VERSION, { number: 1, fields: '9939ebda0537' }],
 ];
 
 /** The path of each field in a JSON schema. */

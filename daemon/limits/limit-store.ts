@@ -3,10 +3,10 @@
 import { UPGRADE } from '../../proto/build.ts';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../proto/fault.ts';
 import {
+  anyLimitsFile,
   LIMITS_FILE,
   LIMITS_FILE_VERSION,
   type LimitsFile,
-  limitsFile,
 } from '../../proto/formats/limits-file.ts';
 import {
   changeLimits,
@@ -36,6 +36,8 @@ const NO_LIMITS: LimitsFile = { version: LIMITS_FILE_VERSION, options: {}, pause
 
 export class LimitStore {
   readonly changes = new Watchers();
+  /** Notified whenever the owner gives `--gpu`, also with the value that it has. */
+  readonly gpuRequests = new Watchers();
   readonly #files: Files;
   readonly #writing = new Mutex();
   #stored: LimitsFile;
@@ -55,7 +57,7 @@ export class LimitStore {
     let json: { readonly version?: number } | null | undefined;
     try {
       json = JSON.parse(new TextDecoder().decode(bytes));
-      return new LimitStore(files, limitsFile.parse(json));
+      return new LimitStore(files, anyLimitsFile.parse(json));
     } catch (error) {
       const isNewer = (json?.version ?? 0) > LIMITS_FILE_VERSION;
       const detail = isNewer
@@ -76,8 +78,18 @@ export class LimitStore {
   /** @throws FaultError for an invalid value, and then changes nothing */
   async change(change: LimitOptions): Promise<void> {
     const options = changeLimits(this.#stored.options, change);
-    if (JSON.stringify(options) !== JSON.stringify(this.#stored.options))
+    if (change.gpu !== undefined) await this.#changeWithGpu(options);
+    else if (JSON.stringify(options) !== JSON.stringify(this.#stored.options))
       await this.update({ options });
+  }
+
+  /** Only `--gpu on` or an index gives a card another chance after a mismatch; `default` does not. */
+  async #changeWithGpu(options: LimitOptions): Promise<void> {
+    const { gpu = 'off' } = parseLimits(options);
+    const gpuMismatch = gpu === 'off' ? this.#stored.gpuMismatch : undefined;
+    const written = this.update({ options, gpuMismatch });
+    this.gpuRequests.notify();
+    await written;
   }
 
   /** The change takes effect at once, also if the disk refuses it. */

@@ -4,6 +4,7 @@ import { openDurableFiles } from '../adapters/disk/durable-files.ts';
 import type { Clock } from '../ports/index.ts';
 import { type Bandwidth, openBandwidth } from './bandwidth.ts';
 import { openConditions } from './conditions.ts';
+import { GpuLimit } from './gpu-limit.ts';
 import { LimitStore } from './limit-store.ts';
 import { Pauses } from './pauses.ts';
 
@@ -11,12 +12,15 @@ export interface MachineLimits {
   readonly store: LimitStore;
   readonly pauses: Pauses;
   readonly bandwidth: Bandwidth;
+  readonly gpu: GpuLimit;
 }
 
 /** @throws FaultError if the stored limits cannot be read */
 export async function openLimits(dataDirectory: string, clock: Clock): Promise<MachineLimits> {
   const store = await LimitStore.open(openDurableFiles(dataDirectory));
   const conditions = openConditions(dataDirectory);
-  const pauses = new Pauses({ store, conditions, clock, date: () => new Date() });
-  return { store, pauses, bandwidth: openBandwidth(clock, () => store.limits) };
+  const date = (): Date => new Date();
+  const pauses = new Pauses({ store, conditions, clock, date });
+  const gpu = new GpuLimit(store, pauses, date);
+  return { store, pauses, gpu, bandwidth: openBandwidth(clock, () => store.limits) };
 }

@@ -112,7 +112,7 @@ test('damaged or newer limits are refused, and an invalid value changes nothing'
   const open = (text: string) =>
     LimitStore.open(keptFiles(new Map([['limits', Buffer.from(text)]])));
   await expect(open('{')).rejects.toThrow(/cannot be read/);
-  await expect(open('{"version":2}')).rejects.toThrow(/newer quantd/);
+  await expect(open('{"version":3}')).rejects.toThrow(/newer quantd/);
   const { store } = await openMachine({ hours: '22-7' });
   await expect(store.change({ hours: '1-2', busy: '101' })).rejects.toThrow('--busy');
   expect(store.stored.options).toEqual({ hours: '22-7' });
@@ -170,6 +170,9 @@ test('speeds are bits per second, and invalid values are refused', () => {
     { hours: '22-25' },
     { busy: '101' },
     { battery: 'yes' },
+    { gpu: 'yes' },
+    { gpu: '-1' },
+    { gpu: '0.5' },
     { credit: 'a\nb' },
     { agree: ['a'] },
     { agree: ['org/a*'] },

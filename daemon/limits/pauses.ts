@@ -6,6 +6,7 @@
 
 import type { StoredPause } from '../../proto/formats/limits-file.ts';
 import { systemFault, systemFaults } from '../../proto/system-faults.ts';
+import type { Gpu } from '../ports/gpu.ts';
 import type { Clock } from '../ports/index.ts';
 import { every } from '../roles/shared/interval.ts';
 import { Watchers } from '../util/watchers.ts';
@@ -24,7 +25,14 @@ interface Pause {
 }
 
 /** What this machine is to the others; undefined if it works for nobody. */
-type Role = 'member' | 'guest' | undefined;
+export type Role = 'member' | 'guest' | undefined;
+
+/** What other programs have used at one look, 0 to 1. */
+interface Load {
+  readonly cpu: number;
+  /** 0 until it is measured. */
+  gpu: number;
+}
 
 interface PausesParts {
   readonly store: LimitStore;
@@ -51,7 +59,9 @@ export class Pauses {
   #current: readonly Pause[] = [];
   #role: Role;
   #isOnBattery = false;
-  #othersShares: number[] = [];
+  #loads: Load[] = [];
+  #gpu: Gpu | undefined;
+  #isMeasuringGpu = false;
   #fullDisk: { readonly untilMs: number; readonly freeBytes: number } | undefined;
   /** The daily limit that a download would have exceeded, and the day of that. */
   #spent: { readonly day: string; readonly limit: number } | undefined;
@@ -61,9 +71,9 @@ export class Pauses {
     this.#parts = parts;
     const stopWatching = parts.store.changes.add(() => this.refresh());
     const stopLooking = every(parts.clock, LOOK_MS, () => {
-      this.#othersShares = [...this.#othersShares, parts.conditions.othersShare()].slice(
-        -CALM_LOOKS,
-      );
+      const load = { cpu: parts.conditions.othersShare(), gpu: 0 };
+      this.#loads = [...this.#loads, load].slice(-CALM_LOOKS);
+      void this.#measureGpu(load);
       void this.look();
     });
     this.close = () => {
@@ -132,6 +142,21 @@ export class Pauses {
     return this.look();
   }
 
+  /** From now on, `--busy` also counts what other programs use of this card. */
+  watchGpu(gpu: Gpu): void {
+    this.#gpu = gpu;
+  }
+
+  /** Nothing waits for it, so a card that hangs delays no other pause. */
+  async #measureGpu(load: Load): Promise<void> {
+    // Measuring holds back this machine's own work, so it needs a limit that can be exceeded.
+    if (!this.#gpu?.isEnabled || this.#busyShare() >= 1 || this.#isMeasuringGpu) return;
+    this.#isMeasuringGpu = true;
+    load.gpu = await this.#gpu.othersShare().catch(() => 0);
+    this.#isMeasuringGpu = false;
+    this.refresh();
+  }
+
   /** Measures the power supply and the disk again. */
   async look(): Promise<void> {
     const { conditions, date } = this.#parts;
@@ -170,14 +195,13 @@ export class Pauses {
   /** A limit that the owner has set also holds for the machine's own runs, and a default does not. */
   #limitPauses(now: Date): Pause[] {
     const { hours, busyShare, dailyDownloadBytes } = this.#parts.store.limits;
-    const isGuest = this.#role === 'guest';
     const pauses: Pause[] = [];
     if (hours !== undefined && !isWithin(hours, now.getHours()))
       pauses.push({ why: `outside its hours (${hours.join('-')})`, reach: 'queued' });
     const batteryReach = this.#batteryReach();
     if (this.#isOnBattery && batteryReach !== undefined)
       pauses.push({ why: 'on battery', reach: batteryReach });
-    if (Math.max(...this.#othersShares) > (busyShare ?? (isGuest ? GUEST_BUSY_SHARE : 1))) {
+    if (this.#loads.some(({ cpu, gpu }) => Math.max(cpu, gpu) > this.#busyShare())) {
       const why = 'while other programs keep it busy';
       pauses.push({ why, reach: busyShare === undefined ? 'others' : 'queued' });
     }
@@ -186,6 +210,10 @@ export class Pauses {
     if (this.#spent?.day === dayOf(now) && this.#spent.limit === dailyDownloadBytes)
       pauses.push({ why: 'until tomorrow, at its daily download limit', reach: 'others' });
     return pauses;
+  }
+
+  #busyShare(): number {
+    return this.#parts.store.limits.busyShare ?? (this.#role === 'guest' ? GUEST_BUSY_SHARE : 1);
   }
 
   #batteryReach(): WorkKind | undefined {

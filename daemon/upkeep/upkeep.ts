@@ -46,7 +46,8 @@ export class Upkeep implements LocalUpkeep {
   }
 
   limits(): LimitsView {
-    return { ...this.#ownPause(), limits: this.#parts.limits.store.stored.options };
+    const { store, gpu } = this.#parts.limits;
+    return { ...this.#ownPause(), limits: store.stored.options, gpu: gpu.decision };
   }
 
   async changeLimits(change: LimitOptions): Promise<LimitsView> {

@@ -4,7 +4,10 @@ import * as z from 'zod';
 import { limitOptions } from '../requests/limit-options.ts';
 
 export const LIMITS_FILE = 'limits';
-export const LIMITS_FILE_VERSION = 1;
+export const LIMITS_FILE_VERSION = 2 as const;
+
+// The last time that a Date can hold.
+const DATE_MS_MAX = 8.64e15;
 
 const storedPause = z.strictObject({
   /** The coordinator that has set it; absent for the machine's owner. */
@@ -19,6 +22,15 @@ export const limitsFile = z.strictObject({
   pauses: z.array(storedPause),
   /** What a guest has downloaded on one day, which is written as 2027-01-31. */
   downloaded: z.strictObject({ day: z.string(), bytes: z.number() }).optional(),
+  /** The graphics card has given another result than the CPU. It stays off until the owner turns it on again. */
+  gpuMismatch: z
+    .strictObject({ why: z.string(), atMs: z.number().min(0).max(DATE_MS_MAX) })
+    .optional(),
+});
+
+/** Reads every version. Version 1 lacks only `options.gpu` and `gpuMismatch`. */
+export const anyLimitsFile = limitsFile.extend({
+  version: z.literal([1, LIMITS_FILE_VERSION]).transform(() => LIMITS_FILE_VERSION),
 });
 
 export type StoredPause = z.infer<typeof storedPause>;

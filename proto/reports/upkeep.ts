@@ -35,9 +35,28 @@ export interface PauseView {
   readonly pause?: string | undefined;
 }
 
+/** The graphics card that the limits allow: the best one, the one with this index, or none. */
+export type GpuDecision = { readonly choice: 'best' | number } | GpuOff;
+
+interface GpuOff {
+  readonly choice: 'off';
+  readonly cause: 'limit' | 'guest' | 'mismatch';
+  /** It follows "the card is off:". */
+  readonly why: string;
+  readonly hint: string;
+}
+
+export function isOffAfterMismatch(
+  gpu: GpuDecision | undefined,
+): gpu is GpuOff & { readonly cause: 'mismatch' } {
+  return gpu?.choice === 'off' && gpu.cause === 'mismatch';
+}
+
 export interface LimitsView extends PauseView {
   /** As they were typed. */
   readonly limits: LimitOptions;
+  /** A daemon that was started before an upgrade reports none. */
+  readonly gpu?: GpuDecision;
   /** Set if the daemon restarts, because threads, memory or disk have changed. One that serves a single command does not. */
   readonly restarts?: boolean;
 }

@@ -21,6 +21,7 @@ export const limitOptions = z.strictObject({
   threads: text.optional(),
   ram: text.optional(),
   disk: text.optional(),
+  gpu: text.optional(),
   hours: text.optional(),
   busy: text.optional(),
   battery: text.optional(),
@@ -47,9 +48,11 @@ export interface Limits {
   readonly threads: number | undefined;
   readonly ramBytes: number | undefined;
   readonly diskBytes: number | undefined;
+  /** A number is an index of `nvidia-smi`. */
+  readonly gpu: 'on' | 'off' | number | undefined;
   /** From the first hour until the second, by the machine's own time. */
   readonly hours: readonly [number, number] | undefined;
-  /** The share of the CPU that other programs may use before the machine pauses. */
+  /** The share of the CPU or the graphics card that other programs may use before the machine pauses. */
   readonly busyShare: number | undefined;
   readonly battery: 'pause' | 'work' | undefined;
   /** Bytes per second. */
@@ -66,6 +69,8 @@ export interface Limits {
 export const RAM_BYTES_MIN: number = 64 * 1024 * 1024;
 // llama.cpp has the same limit; more is probably a typing error.
 export const THREADS_MAX = 512;
+// The largest servers have 16 cards, so a larger number is meant as gigabytes.
+const GPU_INDEX_MAX = 15;
 // Below it a block of 1 MiB takes longer than a pull waits.
 const BITS_PER_SECOND_MIN = 1e6;
 // An agreement to models that nobody has named yet must not be one to any amount of data.
@@ -102,6 +107,7 @@ export function parseLimits(options: LimitOptions): Limits {
     threads: parse('threads', parseThreads),
     ramBytes: parse('ram', parseRam),
     diskBytes: parse('disk', parseBytes),
+    gpu: parse('gpu', parseGpu),
     hours: parse('hours', parseHours),
     busyShare: parse('busy', parseShare),
     battery: parse('battery', parseChoice('pause', 'work')),
@@ -142,6 +148,24 @@ function parseRam(text: string): number {
   const bytes = parseBytes(text, RAM_OPTION);
   if (bytes < RAM_BYTES_MIN) throw badOption(RAM_OPTION, 'is below 64MiB');
   return bytes;
+}
+
+/** Whether a value of `--gpu` is meant for `--vram`. */
+export function isGpuSize(text: string): boolean {
+  if (parseSize(text, 1024) === undefined) return false;
+  return !/\d$/.test(text) || Number(text) > GPU_INDEX_MAX;
+}
+
+function parseGpu(text: string, flag: string): 'on' | 'off' | number {
+  if (text === 'on' || text === 'off') return text;
+  const why = `${flag} must be on, off or the index of a card`;
+  if (isGpuSize(text)) {
+    const size = /\d$/.test(text) ? `${text}GB` : text.replace(' ', '');
+    const hint = `to make or choose a file for a card of that size: --vram ${size}`;
+    throw new FaultError(optionFaults.badArgument, { why, hint });
+  }
+  if (/^\d+$/.test(text)) return Number(text);
+  throw new FaultError(optionFaults.badArgument, { why, hint: 'nvidia-smi -L lists the cards' });
 }
 
 function parseHours(text: string, flag: string): [number, number] {
