@@ -14,9 +14,9 @@ interface Summary {
 }
 
 const COMMON_COMMANDS: Names = 'quantize choose import release up join status doctor';
-const ADVANCED: Names = `hub-url hub-token-file keep-source now notify solo threads ram
+const ADVANCED: Names = `hub-url hub-token-file keep-source now notify solo threads gpu ram
   max-buffer-size help`;
-const UP: Names = 'lan internet word name threads ram disk hours busy data';
+const UP: Names = 'lan internet word name threads ram disk gpu hours busy data';
 const BRIEF_CALIBRATION = {
   calibration:
     'compute an importance matrix from these texts, or from the built-in one with "default"',
@@ -95,9 +95,12 @@ const summaries: Readonly<Record<string, Summary>> = {
   mmproj: { options: 'type out name overwrite verbose' },
   up: { options: UP, examples: ['up --lan'] },
   install: { options: UP },
-  join: { options: 'nearby word at name threads ram disk hours busy data', examples: ['join -'] },
+  join: {
+    options: 'nearby word at name threads ram disk gpu hours busy data',
+    examples: ['join -'],
+  },
   limits: {
-    options: 'threads ram disk hours busy battery upload download auto-upgrade',
+    options: 'threads ram disk gpu hours busy battery upload download auto-upgrade',
     examples: ['limits --hours 22-7 --threads 4'],
   },
   pause: { examples: ['pause --for 3h', 'pause tower'] },
@@ -126,7 +129,7 @@ const optionGroups: Readonly<Record<string, Names>> = {
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
     split-max-size split-max-tensors keep-split flat-parts allow compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',
-  'Run options:': 'yes detach keep-going now notify spread solo data threads ram verbose json',
+  'Run options:': 'yes detach keep-going now notify spread solo data threads gpu ram verbose json',
   'Aliases from llama.cpp:': 'chunk max-buffer-size',
 };
 

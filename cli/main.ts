@@ -6,6 +6,7 @@ import { Command, CommanderError } from 'commander';
 import { type Build, buildText } from '../proto/build.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../proto/fault.ts';
 import type { Overview } from '../proto/reports/overview.ts';
+import { DEFAULT_VALUE, parseLimits } from '../proto/requests/limit-options.ts';
 import { ReportedFault } from './client/client.ts';
 import { connect, dataDirectory, findDaemon } from './client/daemon.ts';
 import { addBugreportCommand } from './commands/bugreport.ts';
@@ -61,6 +62,9 @@ const program = new Command('quantd')
     },
   })
   .hook('preAction', (_, command) => {
+    // Before the command's own checks, which would miss the type that `--gpu 12GB` is meant to choose.
+    const gpu = command.getOptionValue('gpu');
+    if (typeof gpu === 'string' && gpu !== DEFAULT_VALUE) parseLimits({ gpu });
     for (const text of listMemoryWarnings(command.opts(), process.argv))
       writeWrapped(process.stderr, [`warning  ${text}`]);
   });

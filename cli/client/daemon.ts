@@ -18,6 +18,7 @@ import { FaultError, type FaultMessage, isOneOf } from '../../proto/fault.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { KEEP_DAEMON_VARIABLE, LAN_MANNER } from '../../proto/page/commands.ts';
 import type { Status } from '../../proto/reports/status.ts';
+import { isOffAfterMismatch, type LimitsView } from '../../proto/reports/upkeep.ts';
 import { commandFaults } from '../faults.ts';
 import { writeLines } from '../format.ts';
 import { rm } from '../system/files.ts';
@@ -40,6 +41,7 @@ export interface ConnectOptions {
   readonly data?: string;
   readonly threads?: string;
   readonly ram?: string;
+  readonly gpu?: string;
 }
 
 interface OwnOptions extends ConnectOptions {
@@ -196,10 +198,11 @@ async function findOrStart(
 export async function connectOwn(options: OwnOptions): Promise<Connection> {
   const directory = dataDirectory(options.data);
   const other = await stopIdleDaemon(directory, isBusy);
+  const gpu = other === undefined ? options.gpu : await inheritGpu(other.client, options.gpu);
   const own = other === undefined ? undefined : await mkdtemp(join(tmpdir(), 'quantd-'));
   const place = own ?? directory;
   const { script = bundledDaemon(), words: argv = [] } = options;
-  const args = ['--child', '--data', place, ...wordsOf(options), ...argv];
+  const args = ['--child', '--data', place, ...wordsOf({ ...options, gpu }), ...argv];
   const child = await startDaemon(script, args);
   const status = await readiness(child);
   const close = async (): Promise<void> => {
@@ -207,6 +210,14 @@ export async function connectOwn(options: OwnOptions): Promise<Connection> {
     if (own !== undefined) await rm(own, { recursive: true, force: true });
   };
   return { client: new Client(join(place, 'api.sock')), status, isNew: true, close };
+}
+
+/** A temporary data directory has no stored limits, but its daemon must not use a card that the machine keeps off. */
+async function inheritGpu(machine: Client, given: string | undefined): Promise<string | undefined> {
+  const { gpu } = (await machine.ask('GET', '/v1/limits')) as LimitsView;
+  if (isOffAfterMismatch(gpu)) return 'off';
+  if (given !== undefined || gpu === undefined || gpu.choice === 'best') return given;
+  return String(gpu.choice);
 }
 
 /**
@@ -241,10 +252,11 @@ export const isLocked = (error: unknown): boolean =>
 export const isBusy = ({ status }: Found): boolean =>
   status.runs.length > 0 || status.manner === LAN_MANNER;
 
-function wordsOf({ threads, ram }: ConnectOptions): string[] {
+function wordsOf({ threads, ram, gpu }: ConnectOptions): string[] {
   return [
     ...(threads === undefined ? [] : ['--threads', threads]),
     ...(ram === undefined ? [] : ['--ram', ram]),
+    ...(gpu === undefined ? [] : ['--gpu', gpu]),
   ];
 }
 

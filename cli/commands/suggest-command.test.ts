@@ -56,6 +56,8 @@ test.each([
   ['choose m --vram 12GB --ram 32GB', 'choose m --vram 12GB --fits 32GB'],
   ['choose m --ram 16GB', 'choose m --fits 16GB'],
   ['choose m --gpu 12GB --ctx 32k', 'choose m --vram 12GB --fits-ctx 32k'],
+  ['quantize m --gpu 12GB --output d', 'quantize m --vram 12GB --out d'],
+  ['quantize m Q8_0 --gpu 1 -o d', 'quantize m --gpu 1 --out d --type Q8_0'],
 ])('suggests the intended command for: %s', (typed, right) => {
   expect(triedAfter(typed)).toBe(`quantd ${right}`);
 });

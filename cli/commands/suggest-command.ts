@@ -9,6 +9,7 @@
 
 import type { CommandUnknownOpts, Option } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
+import { isGpuSize } from '../../proto/requests/limit-options.ts';
 
 /** Other tools' names for quantd's options; SOURCE is an argument. */
 const otherNames: ReadonlyMap<string, string> = new Map(
@@ -23,7 +24,7 @@ const otherNames: ReadonlyMap<string, string> = new Map(
     '--fits': '--ram --memory',
     '--fits-ctx': '--ctx --context',
     SOURCE: '-m -i --model --source --input',
-    // quantd runs only on CPUs.
+    // quantd decides by itself which layers run on a graphics card.
     '': '-ngl --gpu-layers --n-gpu-layers',
   }).flatMap(([own, names]) => names.split(' ').map((name) => [name, own] as const)),
 );
@@ -88,7 +89,8 @@ class Words {
 
   #takeOption(word: string, rest: string[]): boolean {
     const [, name = word, inline] = /^(--[^=]+)=(.*)$/s.exec(word) ?? [];
-    const option = this.#optionOf(name);
+    const isVram = name === '--gpu' && isGpuSize(inline ?? rest[0] ?? '');
+    const option = this.#optionOf(isVram ? '--vram' : name);
     const own = option?.long ?? otherNames.get(name);
     if (own === undefined) return false;
     const takes = option === undefined || option.required;

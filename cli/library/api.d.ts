@@ -9,6 +9,8 @@ export interface DaemonOptions {
   readonly data?: string | undefined;
   /** Threads of a daemon that is started for this call. */
   readonly threads?: number | undefined;
+  /** The graphics card of a daemon that is started for this call; a number is an index of `nvidia-smi`. */
+  readonly gpu?: 'on' | 'off' | number | undefined;
   /** Stops the run, and rejects with QD-1301. The same call resumes it. */
   readonly signal?: AbortSignal | undefined;
   /** If it throws, the run stops and the call rejects with that error. */

@@ -27,10 +27,12 @@ export async function unlessAborted<Result>(
 }
 
 export async function connectFor(options: DaemonOptions): Promise<Client> {
-  const { data, threads, signal, onEvent } = options;
+  const { data, threads, gpu, signal, onEvent } = options;
   const notices: string[] = [];
   const connecting = () =>
-    connect({ data, threads: threads?.toString() }, (text) => notices.push(text));
+    connect({ data, threads: threads?.toString(), gpu: gpu?.toString() }, (text) =>
+      notices.push(text),
+    );
   const { client } = await unlessAborted(connecting, signal);
   // Only now, so that an error of `onEvent` rejects the call.
   for (const text of notices) onEvent?.({ type: 'notice', text });

@@ -25,6 +25,7 @@ const texts = z.array(text).readonly();
 const daemon = {
   data: text.optional(),
   threads: z.int().min(1).optional(),
+  gpu: z.union([z.enum(['on', 'off']), z.int().min(0)]).optional(),
   signal: z.instanceof(AbortSignal).optional(),
   onEvent: z.custom<() => void>((value) => typeof value === 'function').optional(),
 } satisfies Schemas<Api.DaemonOptions>;

@@ -10,10 +10,14 @@ export function withLimitOptions<A extends unknown[], O extends OptionValues>(
     .option('--threads <n>', 'worker threads; with 0 it computes nothing for others')
     .option('--ram <size>', 'memory to offer, such as 8GiB')
     .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
+    .option(
+      '--gpu <on|off|index>',
+      'the graphics card to compute on (default: on, but off for a guest)',
+    )
     .option('--hours <hours>', 'work only between these hours, such as 22-7')
     .option(
       '--busy <percent>',
-      'pause while other programs use more than this percentage of the CPU (default: 50 for a guest, else 100)',
+      'pause while other programs use more than this percentage of the CPU or the graphics card (default: 50 for a guest, else 100)',
     )
     .option(
       '--battery <pause|work>',

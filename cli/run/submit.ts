@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
 import { isTrial, type TypedCommand } from '../../proto/formats/run-record.ts';
+import { isOffAfterMismatch, type LimitsView } from '../../proto/reports/upkeep.ts';
 import { parseLimits } from '../../proto/requests/limit-options.ts';
 import type { RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
@@ -54,6 +55,7 @@ export async function submit(
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
   });
   try {
+    await warnOfUnmetGpu(client, options.gpu);
     const checks = await checkRuns(connection, asked, options);
     const refusals = reportRefusals(checks, options);
     const named = separateNames(
@@ -87,6 +89,20 @@ function warnOfUnmetLimits({ status }: Connection, { threads, ram }: ConnectOpti
   ].join(' ');
   if (unmet === '') return;
   const text = `${unmet} does not apply, because a daemon is already running. To change its limits: quantd limits ${unmet}`;
+  writeWrapped(process.stderr, [`warning  ${withProgramName(text)}`]);
+}
+
+/** A daemon that was running already keeps its card, and one run cannot turn on a card that has computed wrongly. */
+async function warnOfUnmetGpu(client: Client, given: string | undefined): Promise<void> {
+  if (given === undefined) return;
+  const { gpu } = (await client.ask('GET', '/v1/limits')) as LimitsView;
+  const wanted = parseLimits({ gpu: given }).gpu;
+  // A daemon of an earlier version uses no card.
+  if ((gpu?.choice ?? 'off') === (wanted === 'on' ? 'best' : wanted)) return;
+  const why = isOffAfterMismatch(gpu)
+    ? `the card is off: ${gpu.why}. To try it again`
+    : 'a daemon is already running. To change its limits';
+  const text = `--gpu ${given} does not apply, because ${why}: quantd limits --gpu ${given}`;
   writeWrapped(process.stderr, [`warning  ${withProgramName(text)}`]);
 }
 

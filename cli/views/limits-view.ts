@@ -1,7 +1,7 @@
 /** The limits and the pause of a machine, as text. */
 
 import { shellWord } from '../../proto/encoding/escape.ts';
-import type { LimitsView, PauseView } from '../../proto/reports/upkeep.ts';
+import { isOffAfterMismatch, type LimitsView, type PauseView } from '../../proto/reports/upkeep.ts';
 import { flagOf, LIMIT_NAMES, type LimitOptions } from '../../proto/requests/limit-options.ts';
 
 /** `--threads 4 --hours 22-7`; empty without limits. */
@@ -11,9 +11,10 @@ export function limitsText(limits: LimitOptions): string {
   ).join(' ');
 }
 
-export function renderLimits({ machine, limits, pause, restarts }: LimitsView): string[] {
+export function renderLimits({ machine, limits, gpu, pause, restarts }: LimitsView): string[] {
   return [
     `limits   ${limitsText(limits) || 'none'}`,
+    ...(isOffAfterMismatch(gpu) ? [`gpu      off: ${gpu.why}`, `  hint: ${gpu.hint}`] : []),
     ...(pause === undefined ? [] : [`${machine} is paused ${pause}`]),
     ...(restarts ? ['the daemon has restarted with them, and its runs continue'] : []),
   ];
