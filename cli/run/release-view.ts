@@ -36,7 +36,7 @@ export class ReleaseView {
     return [
       ...this.#renderFiles(columns),
       ...renderWork(done),
-      ...renderContribution(done.contribution),
+      ...renderContribution(done),
       renderSeconds(done),
       ...renderRelease(this.#release),
     ];

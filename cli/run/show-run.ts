@@ -355,14 +355,13 @@ class TextView implements View {
     if (this.#tuned)
       return [...scores, '', ...renderTuned(this.#tuned, this.#scores), renderSeconds(event)];
     if (event.outputs === 0 && scores.length > 0)
-      return [...scores, ...this.#ranking, '', renderSeconds(event)];
+      return [...scores, ...this.#ranking, '', ...renderContribution(event), renderSeconds(event)];
     if (event.outputs === 0 && !this.#hasMatrix)
       return [...this.#advice.slice(1), 'dry run: nothing was written'];
-    if (event.outputs === 0)
-      return ['', ...renderContribution(event.contribution), renderSeconds(event)];
+    if (event.outputs === 0) return ['', ...renderContribution(event), renderSeconds(event)];
     const ending = [
       ...renderWork(event),
-      ...renderContribution(event.contribution),
+      ...renderContribution(event),
       renderDone(event, this.#hasTakenOver),
     ];
     return [

@@ -138,7 +138,13 @@ export function renderWork({ peers }: EventOf<'done'>): string[] {
   return [...tableText([['machine', 'read', 'made'], ...rows], [1, 2]), ''];
 }
 
-export function renderContribution({ passes, quantizing }: Contribution = {}): string[] {
+/** What other machines and the graphics card have done. */
+export function renderContribution(done: EventOf<'done'> | undefined): string[] {
+  const card = done?.gpu ? [`gpu      computed on ${done.gpu.name}`] : [];
+  return [...renderCluster(done?.contribution), ...card];
+}
+
+function renderCluster({ passes, quantizing }: Contribution = {}): string[] {
   const partText = (share: number | undefined, work: string): string[] =>
     share === undefined ? [] : [`${Math.round(100 * share)} % of the ${work}`];
   const parts = [...partText(passes, 'inference'), ...partText(quantizing, 'quantizing')];

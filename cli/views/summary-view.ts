@@ -66,7 +66,7 @@ export function renderSummary(
     ...renderTextOnly(plan),
     ...(best ? renderQuality(best, models.length) : renderTwins(planned).slice(1)),
     ...(best ? [renderMemory(best)] : []),
-    ...renderContribution(findLast('done')?.contribution),
+    ...renderContribution(findLast('done')),
     ...renderMatrixAdvice(findLast('matrix-advice')),
     ...renderTuneAdvice(best?.tune),
     ...(hasNextCommand ? renderNextCommands(outputs, best, release) : renderImportedSplit(best)),

@@ -17,6 +17,7 @@
 import type { FaultMessage } from '../fault.ts';
 import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
+import type { GpuWork } from './gpu-work.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { RunPreview } from './preview.ts';
 import type { PublishPlan } from './publish-plan.ts';
@@ -450,6 +451,8 @@ export type RunEvent =
       readonly peers: readonly PeerWork[];
       /** Set if other machines have helped. */
       readonly contribution?: Contribution | undefined;
+      /** Set if this machine's graphics card has worked during the run. */
+      readonly gpu?: GpuWork | undefined;
       /** In the order in which they started. */
       readonly stages?: readonly StageCosts[];
     }
