@@ -56,9 +56,11 @@ import { limitHeapGrowth } from './heap.ts';
 import { Lifetime } from './lifetime.ts';
 import { followPauses } from './limits/follow-pauses.ts';
 import { type MachineLimits, openLimits } from './limits/machine-limits.ts';
+import { openGpuGuard } from './open-gpu-guard.ts';
 import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
+import type { Gpu } from './ports/gpu.ts';
 import type { Clock } from './ports/index.ts';
 import type { TuningKernels, TuningTools } from './ports/tuning.ts';
 import { exitForRestart, type RestartCause } from './restart.ts';
@@ -173,13 +175,17 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   const ports = { settings, kernels, clock, sha256, tools, limits };
   const leaving = new Leaving();
   const helps = (): readonly HelpView[] => working?.helps() ?? [];
+  const gpu: Gpu | undefined = undefined;
+  const peers = opened && peersOf(opened);
+  const gpuGuard = await openGpuGuard({ ...ports, gpu, log, peers });
   const service: Service = new Service({
     ...ports,
+    gpuGuard,
     log,
     helps,
     guestAccess: { ledger, guestNetwork: opened?.guests.guestNetwork },
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
-    peers: opened && peersOf(opened),
+    peers,
   });
   const working = opened && (await workForOthers(opened, leaving, service, ports));
   const storage = new Storage({

@@ -1,7 +1,7 @@
 /**
  * Carries out one run of the queue: logs it, shows it in the overview, and takes it through pauses.
  *
- *   RunQueue ──▶ RunCarrier ──▶ roles/spread/spread-run.ts, or limits/run-turns.ts ──▶ roles/start-run.ts
+ *   RunQueue ──▶ RunCarrier ──▶ roles/gpu/ ──▶ roles/spread/spread-run.ts, or limits/run-turns.ts ──▶ roles/start-run.ts
  */
 
 import { join } from 'node:path';
@@ -21,11 +21,13 @@ import { outputFreeSpace } from './adapters/disk/output-files.ts';
 import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { identifyCommand } from './core/ids/command-digest.ts';
+import { runId } from './core/ids/unit-id.ts';
 import type { Pauses, WorkKind } from './limits/pauses.ts';
 import { RunTurns, reportWaiting, type TurnParts } from './limits/run-turns.ts';
 import type { Standings } from './limits/standings.ts';
 import type { Watches } from './overview/watches.ts';
 import type { Network } from './ports/index.ts';
+import type { GpuGuard } from './roles/gpu/gpu-guard.ts';
 import { Costs } from './roles/runs/costs.ts';
 import { DiskTooSmall } from './roles/runs/disk-space.ts';
 import { findNamedOutput } from './roles/runs/output-paths.ts';
@@ -54,6 +56,7 @@ interface CarrierParts {
   readonly pauses: Pauses;
   readonly watches: Watches;
   readonly dispatcher: Dispatcher;
+  readonly gpuGuard: GpuGuard;
   readonly log: LogFile;
   readonly spent: Addon['spent'];
 }
@@ -63,6 +66,8 @@ interface OpenRun {
   readonly ports: StartPorts;
   readonly report: Report;
   readonly drain: AbortSignal;
+  /** Whether no other machine may take part. */
+  readonly isAlone?: boolean;
 }
 
 const SPREAD_PLAN_NOTICE =
@@ -96,7 +101,7 @@ export class RunCarrier {
     drain: AbortSignal,
     { isSpread, isBeside }: Pick<RunRecord, 'isSpread' | 'isBeside'>,
   ): Promise<void> {
-    const { ports: own, peers, watches, dispatcher, log, spent } = this.#parts;
+    const { ports: own, peers, watches, log, spent } = this.#parts;
     const named = findNamedOutput(request, own);
     const command = identifyCommand(own.sha256, request, own.build.version, named?.file);
     const commandPorts = { ...own, command };
@@ -118,20 +123,9 @@ export class RunCarrier {
     try {
       await peers?.probed();
       const ports = { ...commandPorts, ...costs.ports, watch };
-      const open = { request, ports, report: note, drain };
-      const runOrdinary = (once = request, onEvent: Report = note): Promise<void> =>
-        this.#runOrdinary({ ...open, request: once, report: onEvent }, isBeside ? 'now' : 'queued');
-      const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
-      if (spreads && isTrial(request)) {
-        note({ type: 'notice', text: SPREAD_PLAN_NOTICE });
-        await this.#start({ ...open, ports: { ...ports, network: () => undefined } });
-      } else if (spreads) {
-        // The watch would take the time left of a stage for that of the run.
-        const tell: Report = (event) => (event.type === 'progress' ? report(event) : note(event));
-        const stopReporting = reportWaiting(this.#turnParts(open, 'queued', ['home', 'guests']));
-        const context = { run, ports, dispatcher, report: tell, drain };
-        await spreadAndPublish(request, context, runOrdinary).finally(stopReporting);
-      } else await runOrdinary();
+      await this.#guard({ request, ports, report: note, drain }, (open) =>
+        this.#attempt(open, { run, isSpread, isBeside }, report),
+      );
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       log.write('info', `${request.kind} is done after ${seconds} s`, { run });
     } catch (error) {
@@ -143,13 +137,63 @@ export class RunCarrier {
     }
   }
 
+  /** Attempts a command that computes again after each mismatch of a graphics card. */
+  async #guard(open: OpenRun, attempt: (open: OpenRun) => Promise<void>): Promise<void> {
+    const { gpuGuard } = this.#parts;
+    const { request, ports, drain } = open;
+    if (isTrial(request)) return await attempt(open);
+    if (!SHARED_KINDS.includes(request.kind)) {
+      await gpuGuard.settle(drain);
+      return await attempt(open);
+    }
+    const out = 'out' in request ? request.out : undefined;
+    const command = {
+      ...open,
+      id: runId(ports.sha256, ['undo', ports.command?.digest ?? '', out ?? '']),
+      kind: request.kind === 'release' || request.kind === 'update' ? 'release' : 'command',
+      mayOverwrite: 'overwrite' in request && request.overwrite === true,
+    } as const;
+    await gpuGuard.carry(command, ({ isCpuOnly, mustOverwrite, ...next }) =>
+      attempt({
+        ...next,
+        request:
+          mustOverwrite && 'overwrite' in request ? { ...request, overwrite: true } : request,
+        ports: isCpuOnly ? withoutOthers(next.ports) : next.ports,
+        isAlone: isCpuOnly,
+      }),
+    );
+  }
+
+  /** @param reportUnwatched passes an event on without showing it in the overview */
+  async #attempt(
+    open: OpenRun,
+    { run, isSpread, isBeside }: Pick<RunRecord, 'run' | 'isSpread' | 'isBeside'>,
+    reportUnwatched: Report,
+  ): Promise<void> {
+    const { request, ports, report, drain } = open;
+    const runOrdinary = (once = request, onEvent: Report = report): Promise<void> =>
+      this.#runOrdinary({ ...open, request: once, report: onEvent }, isBeside ? 'now' : 'queued');
+    const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
+    if (spreads && isTrial(request)) {
+      report({ type: 'notice', text: SPREAD_PLAN_NOTICE });
+      await this.#start({ ...open, ports: { ...ports, network: () => undefined } });
+    } else if (spreads) {
+      // The watch would take the time left of a stage for that of the run.
+      const tell: Report = (event) =>
+        event.type === 'progress' ? reportUnwatched(event) : report(event);
+      const stopReporting = reportWaiting(this.#turnParts(open, 'queued', ['home', 'guests']));
+      const context = { run, ports, dispatcher: this.#parts.dispatcher, report: tell, drain };
+      await spreadAndPublish(request, context, runOrdinary).finally(stopReporting);
+    } else await runOrdinary();
+  }
+
   /** Pauses concern only the runs that keep a machine busy. */
   #runOrdinary(open: OpenRun, work: WorkKind): Promise<void> {
     const { request, ports } = open;
     if (isTrial(request)) return this.#start(open);
     const network = () => this.#parts.peers?.wholeNetwork();
     if (!isQueued(request)) return this.#start({ ...open, ports: { ...ports, network } });
-    const helpers = SHARED_KINDS.includes(request.kind) ? (['home'] as const) : [];
+    const helpers = SHARED_KINDS.includes(request.kind) && !open.isAlone ? (['home'] as const) : [];
     const idle = { ...ports.offer, bytesPerSecond: 0, multiplicationsPerSecond: 0 };
     return new RunTurns(this.#turnParts(open, work, helpers)).carryOut(
       ({ computes, hasPlanned, report, drain }) =>
@@ -198,6 +242,17 @@ export class RunCarrier {
       await startRun(request, ports, report, drain);
     });
   }
+}
+
+/** A coordinator with `--threads 0` then computes with the one thread that it has for hashing. */
+function withoutOthers(ports: StartPorts): StartPorts {
+  const { bytesPerSecond, multiplicationsPerSecond } = ports.offer;
+  const offer = {
+    ...ports.offer,
+    bytesPerSecond: Math.max(1, bytesPerSecond),
+    multiplicationsPerSecond: Math.max(1, multiplicationsPerSecond),
+  };
+  return { ...ports, offer, network: () => undefined };
 }
 
 function describeEnd(

@@ -46,6 +46,7 @@ import { Watches } from './overview/watches.ts';
 import type { Clock, LocalService, PublishTarget, Source } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
 import type { TuningTools } from './ports/tuning.ts';
+import type { GpuGuard } from './roles/gpu/gpu-guard.ts';
 import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { describeModel } from './roles/import/describe-model.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
@@ -75,6 +76,7 @@ interface ServiceOptions {
   readonly peers: ServicePeers | undefined;
   readonly tools: MeasureTools & TuningTools;
   readonly guestAccess?: GuestAccess;
+  readonly gpuGuard: GpuGuard;
   readonly log: LogFile;
   readonly limits: MachineLimits;
   readonly records: RunRecords;
@@ -93,6 +95,7 @@ export class Service implements LocalService {
   readonly watches: Watches;
   readonly builder: Builder;
   readonly dispatcher: Dispatcher;
+  readonly gpuGuard: GpuGuard;
   readonly #settings: Settings;
   readonly #kernels: Addon;
   readonly #log: LogFile;
@@ -103,6 +106,7 @@ export class Service implements LocalService {
 
   constructor(options: ServiceOptions) {
     const { settings, kernels, sha256, clock, peers, tools, log, helps } = options;
+    this.gpuGuard = options.gpuGuard;
     this.#helps = helps;
     this.#limits = options.limits;
     this.#settings = settings;
@@ -172,7 +176,10 @@ export class Service implements LocalService {
     };
     this.recipes = recipesOf(this.#ports);
     this.watches = this.#openWatches();
-    this.builder = new Builder({ ...this.#ports, assignments: assignmentsIn(settings) });
+    this.builder = new Builder(
+      { ...this.#ports, assignments: assignmentsIn(settings) },
+      this.gpuGuard,
+    );
     this.dispatcher = this.#openDispatcher();
     this.runs = this.#openQueue(options);
   }
@@ -251,6 +258,7 @@ export class Service implements LocalService {
       pauses: limits.pauses,
       watches: this.watches,
       dispatcher: this.dispatcher,
+      gpuGuard: this.gpuGuard,
       log,
       spent: () => kernels.spent(),
     });

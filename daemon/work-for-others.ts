@@ -87,6 +87,8 @@ export async function workForOthers(
   };
   pauses.changes.add(followPause);
   followPause();
+  // A guest keeps only weights, and its user has agreed to one download of them.
+  service.gpuGuard.mismatches.add(() => isGuest() || worker.distrustRuns());
   const stopWorker = await worker.start();
   const stopServing = network.serve(builder.provider);
   const helps = (): HelpView[] => [

@@ -17,6 +17,7 @@ import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { type Addon, loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
 import { openLimits } from '../../daemon/limits/machine-limits.ts';
+import { openGpuGuard } from '../../daemon/open-gpu-guard.ts';
 import type { FinishedFiles } from '../../daemon/ports/index.ts';
 import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
 import { Offloading } from '../../daemon/roles/guests/offloading.ts';
@@ -71,12 +72,23 @@ beforeAll(async () => {
   const measurements = openDurableFolders(at('data', 'measurements'));
   const installed = { buildDirectory: '', addonPath, textDirectory: '', version: '99.0.0' };
   const args = ['--data', at('data'), '--threads', '1'];
+  const limits = await openLimits(at('data'), clock);
+  const log = new LogFile({
+    directory: at('data', 'log'),
+    machine: 'nas',
+    hasMessages: false,
+    onLoss,
+  });
+  const gpuGuard = await openGpuGuard({
+    ...{ gpu: undefined, peers: undefined, kernels, sha256, limits, log },
+    settings: { dataDirectory: at('data') },
+    tools: { measurements, finished },
+  });
   service = new Service({
     settings: parseSettings(args, process.env, { ...installed, selfTests: readSelfTests() }),
     ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
-    limits: await openLimits(at('data'), clock),
+    ...{ limits, log, gpuGuard },
     records: await openRunRecords(at('data', 'runs')),
-    log: new LogFile({ directory: at('data', 'log'), machine: 'nas', hasMessages: false, onLoss }),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),

@@ -6,9 +6,10 @@
  * Runs already cope with machines that come and go, so they need not know about pauses.
  */
 
-import type { PeerId, Standing } from '../../proto/peer/peer-messages.ts';
+import type { GpuStanding, PeerId, Standing } from '../../proto/peer/peer-messages.ts';
 import { cleanName } from '../core/membership/names.ts';
 import type { ConnectedPeer, Links, NetworkListener } from '../ports/index.ts';
+import type { Card } from '../roles/gpu/cards.ts';
 import { delegateLinks } from '../roles/shared/delegate-links.ts';
 import { Watchers } from '../util/watchers.ts';
 
@@ -35,6 +36,7 @@ export class Standings {
   readonly #own: () => OwnStanding;
   readonly #known = new Map<PeerId, Known>();
   readonly #listeners = new Set<{ readonly listener: NetworkListener }>();
+  #card: GpuStanding | undefined;
 
   constructor(links: Links, own: () => OwnStanding) {
     this.#links = links;
@@ -64,6 +66,22 @@ export class Standings {
     });
   }
 
+  /** The graphics cards of the connected machines, paused or not. */
+  get cards(): Card[] {
+    return [...this.#known.values()].flatMap(({ connected: { peer, role, hello }, standing }) => {
+      if (standing.gpu === undefined) return [];
+      const name = cleanName(hello.name);
+      return { ...standing.gpu, machine: peer, name, isGuest: role === 'guest' };
+    });
+  }
+
+  /** Sets what this machine's standing says about its graphics card, and announces a change. */
+  describeCard(card: GpuStanding | undefined): void {
+    const before = this.#card;
+    this.#card = card;
+    if (card?.isUsed !== before?.isUsed || card?.mismatches !== before?.mismatches) this.announce();
+  }
+
   /** Undefined if the machine works, or is offline. */
   pauseOf(peer: PeerId): string | undefined {
     return this.paused.find((paused) => paused.peer === peer)?.why;
@@ -75,7 +93,7 @@ export class Standings {
   }
 
   #tell(peer: PeerId): void {
-    this.#links.send(peer, { kind: 'standing', ...this.#own() });
+    this.#links.send(peer, { kind: 'standing', ...this.#own(), gpu: this.#card });
   }
 
   #listen(listener: NetworkListener): () => void {

@@ -15,6 +15,7 @@ import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { LOG_FOLDER, logNumbers } from '../../../proto/formats/log-entry.ts';
 import { RUNS_FOLDER } from '../../../proto/formats/run-record.ts';
 import { SPEEDS_FILE } from '../../../proto/formats/speeds.ts';
+import { UNDO_FOLDER } from '../../../proto/formats/undo-log.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
@@ -59,7 +60,15 @@ const RESULT_FOLDERS = [
   'assignments',
   'uploads',
 ];
-const OURS = new Set([...FILES, ...RESULT_FOLDERS, 'matrices', 'hub', RUNS_FOLDER, LOG_FOLDER]);
+const OURS = new Set([
+  ...FILES,
+  ...RESULT_FOLDERS,
+  'matrices',
+  'hub',
+  RUNS_FOLDER,
+  LOG_FOLDER,
+  UNDO_FOLDER,
+]);
 const RUN_FILE = /^(\d+\.(json|ndjson)|last|reserve)$/;
 const SEED_BYTES = 32;
 const OWN = 'choose one of your own: --data DIR, or QUANTD_DATA';

@@ -14,6 +14,7 @@ import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, DurableFiles, DurableFolders } from '../../ports/index.ts';
+import type { UndoPorts } from '../../ports/undo-log.ts';
 import { once } from '../../util/once.ts';
 import type { GuestAccess } from './guest-network.ts';
 
@@ -30,7 +31,7 @@ export interface Guests {
   readonly ask: () => Promise<Ask | undefined>;
 }
 
-interface OffloadingPorts {
+interface OffloadingPorts extends UndoPorts {
   readonly guestAccess: GuestAccess;
   readonly clock: Clock;
   readonly sha256: Sha256;
@@ -196,6 +197,9 @@ export class Offloading {
 
   /** Resolves when it is on disk. */
   async keep(compared: Comparison): Promise<void> {
+    const { first, second } = compared;
+    if (second.invite !== undefined)
+      await this.ports.undoLog?.noteGuests([first.peer, second.peer]);
     const name = this.#nameOf(compared);
     await this.#files?.write(name, new TextEncoder().encode(JSON.stringify(compared)));
     this.#kept.set(name, compared);

@@ -29,6 +29,7 @@ import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
 import type { LayerCost, Stage } from '../../core/schedule/stages.ts';
 import { byteSeconds } from '../../core/schedule/task-costs.ts';
 import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
+import type { UndoPorts } from '../../ports/undo-log.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
@@ -37,7 +38,7 @@ import { Provenance } from '../shared/provenance.ts';
 import { openWorkerFolder, type WorkerFolder } from '../shared/worker-folder.ts';
 import { SendOrder } from './measure-links.ts';
 
-interface HomesPorts {
+interface HomesPorts extends UndoPorts {
   /** Undefined if this machine works alone. */
   readonly network: Network | undefined;
   readonly offer: Offer;
@@ -89,6 +90,11 @@ export class Homes {
     this.#ports = ports;
     this.#report = report;
     this.sending = new SendOrder(ports.network);
+  }
+
+  /** Goes into the id of each folder in which workers keep results. */
+  get generation(): readonly number[] {
+    return this.#ports.undoLog?.generation ?? [];
   }
 
   /** This machine's processor. */

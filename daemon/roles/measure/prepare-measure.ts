@@ -36,6 +36,7 @@ import type {
   Source,
   WeightPiece,
 } from '../../ports/index.ts';
+import type { UndoPorts } from '../../ports/undo-log.ts';
 import { assert } from '../../util/assert.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
@@ -54,7 +55,7 @@ import { dropOtherSums, sumsId } from './sums-folders.ts';
 import { SumsStore } from './sums-store.ts';
 
 /** What a daemon needs to measure, for its own runs and those of others. */
-export interface MeasureTools {
+export interface MeasureTools extends UndoPorts {
   /** Starts threads of its own at each call; the caller closes it. */
   readonly openForward: (options?: ForwardOptions) => ForwardKernels;
   /** As Hello.multiplicationsPerSecond, for all threads that this machine's runs may use. */
@@ -286,7 +287,7 @@ export async function preparePass(
     },
     embedding: embeddings,
     id,
-    fields: [...names.fields, names.arithmetic, purpose],
+    fields: [...names.fields, names.arithmetic, purpose, ...(ports.undoLog?.generation ?? [])],
     files: await measurements.open(id),
   };
 }

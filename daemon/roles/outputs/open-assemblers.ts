@@ -12,12 +12,13 @@ import { FaultError } from '../../../proto/fault.ts';
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import type { OutputPlace, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import type { Sha256 } from '../../core/ids/unit-id.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { placeOutputs } from '../../core/plan/output-placement.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import { heldName } from '../../core/plan/shards.ts';
 import { Schedule } from '../../core/schedule/schedule.ts';
 import type { Clock, Network, OutputDirectory } from '../../ports/index.ts';
+import type { UndoPorts } from '../../ports/undo-log.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { checkFreeSpace } from '../shared/free-space.ts';
@@ -32,7 +33,7 @@ import {
 import { CONNECT_MS_MAX, waitForPeers } from '../shared/wait-for-peers.ts';
 import { Assembler, type Checksums } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
-import type { Download, OutputAssembler } from './output-assembler.ts';
+import { type Download, isWhole, type OutputAssembler } from './output-assembler.ts';
 import type { PlacedBefore, PlacedOn, PlacementRecord } from './placement-record.ts';
 import { type BegunThere, RemoteAssembler } from './remote-assembler.ts';
 import { type TakenOver, type TakeOverPorts, takeOver } from './reuse-blocks.ts';
@@ -56,7 +57,7 @@ export interface TakingOver
   readonly onTaken: (taken: TakenOver) => void;
 }
 
-interface SpreadParts {
+interface SpreadParts extends UndoPorts {
   readonly network: Network;
   readonly clock: Clock;
   /** The id of the run among machines, and of the plan's folder on them. */
@@ -433,6 +434,8 @@ class Opening {
     const { spread } = this.#parts;
     if (spread === undefined) return;
     const isSuspect = await spread.record.isSuspect(output);
+    // The machine may even have sealed its wrong blocks, and would then write no others.
+    if (isSuspect) await this.#remote(index, output, on).end(true);
     await spread.record.set(output, on);
     if (this.#isClosed) throw new Error('the run is over');
     const remote = this.#remote(index, output, on);
@@ -449,6 +452,8 @@ class Opening {
       await remote.distrust();
       remote.forget([...output.extents.keys()]);
     }
+    const placed = { ...remote.at, peer: on.peer, id: hex(output.id) };
+    await spread.undoLog?.noteRemote(placed, isWhole(remote));
     this.#remotes.set(index, remote);
     this.#assemblers.set(index, remote);
   }

@@ -75,7 +75,7 @@ function decode(bytes: Uint8Array): PlacedOn {
 }
 
 /** The name of an empty file, which outlives the output's own record. */
-const suspectMark = ({ id }: MappedOutput): string => hex(id.map((byte) => ~byte));
+const suspectMark = ({ id }: Pick<MappedOutput, 'id'>): string => hex(id.map((byte) => ~byte));
 
 export class PlacementRecord {
   readonly #files: DurableFiles;
@@ -99,7 +99,7 @@ export class PlacementRecord {
     );
   }
 
-  async remove({ id }: MappedOutput): Promise<void> {
+  async remove({ id }: Pick<MappedOutput, 'id'>): Promise<void> {
     await this.#files.remove(hex(id));
   }
 
@@ -108,7 +108,7 @@ export class PlacementRecord {
     return (await this.#files.read(suspectMark(output))) !== undefined;
   }
 
-  markSuspect(output: MappedOutput): Promise<void> {
+  markSuspect(output: Pick<MappedOutput, 'id'>): Promise<void> {
     return this.#files.write(suspectMark(output), new Uint8Array(0));
   }
 

@@ -362,6 +362,7 @@ export class ReleaseWriter {
       source: followedSource(asked.source, lock),
       existing: this.#parts.existing,
     };
+    await this.#ports.undoLog?.noteSigned(this.#parts.outDir);
     await rememberSource(asked.source, lock, this.#ports);
     await writeLock(lock, facts, this.#folder.raw, this.#ports);
   }

@@ -52,7 +52,8 @@ export interface OpenOutputs {
 export function openPool({ homes, ports }: CoordinationInputs, plan: Plan) {
   const ids = plan.outputs.map(({ id }) => id);
   const release = runId(ports.sha256, ids);
-  return { network: ports.network(), release, run: homes.open(release) };
+  const run = homes.open(runId(ports.sha256, [...ids, ...homes.generation]));
+  return { network: ports.network(), release, run };
 }
 
 /**
@@ -147,6 +148,7 @@ async function placeOutputs(
     isWanted: request.kind === 'quantize' && request.assembly !== undefined,
     keepsOutputsRemote: spec.keepsOutputsRemote,
     workBytes: strategy.disk.reservedBytes,
+    undoLog: ports.undoLog,
     onNotice,
   };
   const takingOver = {

@@ -32,7 +32,9 @@ export async function writeRecipe(
     });
     return undefined;
   }
-  await folder.write(file, new TextEncoder().encode(text));
+  const content = new TextEncoder().encode(text);
+  if (there === undefined) await ports.undoLog?.noteFile(outDir, file, content);
+  await folder.write(file, content);
   homes.provenance.noteResult(() => folder.remove(file));
   return `${outDir}/${file}`;
 }

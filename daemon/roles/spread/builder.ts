@@ -41,6 +41,7 @@ import type {
 } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Mutex } from '../../util/mutex.ts';
+import type { Attempt, GpuGuard } from '../gpu/gpu-guard.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { ReleasePorts } from '../release/release-ports.ts';
 import { pullChecked } from '../shared/retry.ts';
@@ -99,12 +100,14 @@ export class Busy extends Error {}
 
 export class Builder {
   readonly #ports: BuilderPorts;
+  readonly #gpuGuard: GpuGuard;
   readonly #computing = new Mutex();
   readonly #folders = new KeyedMutex();
   #current: Pick<Order, 'caller' | 'assign' | 'signal'> | undefined;
 
-  constructor(ports: BuilderPorts) {
+  constructor(ports: BuilderPorts, gpuGuard: GpuGuard) {
     this.#ports = ports;
+    this.#gpuGuard = gpuGuard;
   }
 
   /** The run that it computes for one of these coordinators. */
@@ -162,8 +165,7 @@ export class Builder {
 
   /** Waits until the assignment has stopped. */
   remove(caller: PeerId, run: RunId): Promise<void> {
-    const id = this.#folderOf(caller, run);
-    return this.#folders.take(id, async () => (await this.#ports.assignments.open(id)).drop());
+    return this.#drop(this.#folderOf(caller, run));
   }
 
   /** Resolves at once if an earlier call has finished it. */
@@ -176,6 +178,7 @@ export class Builder {
   }
 
   async #findOrMake(id: string, order: Order): Promise<UnsignedResult> {
+    await this.#gpuGuard.settle(order.signal);
     const finished = await this.#finished(id);
     if (finished !== undefined) return finished.result;
     order.signal.throwIfAborted();
@@ -183,7 +186,7 @@ export class Builder {
     this.#current = order;
     const unpin = this.#ports.assignments.pin(id);
     try {
-      return await this.#folders.take(id, () => this.#computing.run(() => this.#make(id, order)));
+      return await this.#folders.take(id, () => this.#computing.run(() => this.#guard(id, order)));
     } finally {
       unpin();
       if (this.#current === order) this.#current = undefined;
@@ -208,9 +211,26 @@ export class Builder {
     await work.answer({ kind: 'assign', result });
   }
 
-  async #make(id: string, order: Order): Promise<UnsignedResult> {
-    const { assignments, clock, sha256 } = this.#ports;
-    const { assign, hub, signal: drain } = order;
+  /** Starts again if this machine's graphics card miscomputes. */
+  #guard(id: string, order: Order): Promise<UnsignedResult> {
+    const command = {
+      id,
+      kind: 'assignment',
+      mayOverwrite: false,
+      ports: this.#ports,
+      report: this.#reporter(order),
+      drain: order.signal,
+    } as const;
+    return this.#gpuGuard.carry(command, (attempt) => this.#make(id, order, attempt));
+  }
+
+  async #make(
+    id: string,
+    order: Order,
+    { ports: own, report, drain }: Attempt<BuilderPorts>,
+  ): Promise<UnsignedResult> {
+    const { assignments, clock, sha256 } = own;
+    const { assign, hub } = order;
     drain.throwIfAborted();
     const startMs = clock.now();
     const assignment = readAssignment(assign);
@@ -223,7 +243,7 @@ export class Builder {
     const request = requestOf(assignment, places);
     const names = new Map(request.calibration?.files.map(({ path, given }) => [path, given]));
     const ports: ReleasePorts = {
-      ...this.#ports,
+      ...own,
       ...order.ports,
       network: () => undefined,
       // Texts keep their names in the matrix, whatever their files are called here.
@@ -232,7 +252,6 @@ export class Builder {
         return { ...split, file: names.get(path) ?? split.file };
       },
     };
-    const report = this.#reporter(order);
     const made = await makeDelivery(request, { ports, report, drain });
     const bytes = encodeJson(made.delivery);
     const digest = sha256(bytes);
@@ -259,7 +278,14 @@ export class Builder {
       else finished.push(id);
     }
     for (const id of [...unfinished.slice(UNFINISHED_MAX), ...finished.slice(FINISHED_MAX)])
-      await this.#folders.take(id, async () => (await assignments.open(id)).drop());
+      await this.#drop(id);
+  }
+
+  #drop(id: string): Promise<void> {
+    return this.#folders.take(id, async () => {
+      await (await this.#ports.assignments.open(id)).drop();
+      await this.#gpuGuard.forget(id);
+    });
   }
 
   #reporter({ onProgress }: Order): (event: RunEvent) => void {

@@ -47,6 +47,8 @@ async function writeRecipes(run: Run, delivery: Delivery): Promise<void> {
     const file = `${run.described.name}-${mix.name}.toml`;
     if (!request.overwrite && (await folder.read(file)) !== undefined) continue;
     const text = renderRecipe(plainRecipe({ outputs: [mix], calibration }));
-    await folder.write(file, new TextEncoder().encode(text));
+    const content = new TextEncoder().encode(text);
+    await run.ports.undoLog?.noteFile(outDir, file, content);
+    await folder.write(file, content);
   }
 }

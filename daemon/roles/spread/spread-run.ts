@@ -200,6 +200,8 @@ class SpreadRun {
       this.#job.bytesLeft = bytes;
     });
     try {
+      if (decider.owner !== undefined)
+        await ports.undoLog?.noteGuests(right.map(({ peer }) => peer));
       const { delivery: sha256, deliveryBytes: bytes } = decider.result;
       const text = await senders.read(wholeFile({ sha256, bytes }));
       const delivery = parseStrictly(text, deliverySchema, (why) => new Rejected(why));
@@ -277,6 +279,7 @@ class SpreadRun {
     };
     // The record is in the release's folder, which other tools may upload as a whole.
     const names = makers.names.map((_, index) => machineLabel(index));
+    await ports.undoLog?.noteFile(this.#plan.outDir, this.#plan.stateFile);
     this.#collected = { delivery, makers: { ...makers, names } };
     await this.#writeState();
     return makers;

@@ -3,7 +3,7 @@
  *
  *   ReproduceRequest ──▶ inputs compared ──▶ release.ts rebuilds it ──▶ every byte compared
  *
- * Of another version's release only the tensors must be the same.
+ * Of another version's release only the tensors must be the same. A difference counts only if no graphics card took part.
  * The folder of the result stays until the comparison has ended, so that the same command can resume.
  */
 
@@ -36,6 +36,7 @@ import { otherHeaders, otherKeys } from '../../core/release/verify/compare-heade
 import { compareTensors, compareWhole } from '../../core/release/verify/compare-rebuilt.ts';
 import { checkContracts, otherContract } from '../../core/release/verify/contracts.ts';
 import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
+import { Unconfirmed } from '../gpu/faults.ts';
 import { encoded } from '../release/digested-folder.ts';
 import { readExistingLock } from '../release/existing-release.ts';
 import { listWrittenFiles } from '../release/guarded-folder.ts';
@@ -105,12 +106,13 @@ export async function reproduce(
   const done = await make(lockFile, paths, { place, ports, report, drain });
   const made = await ports.openRelease(`${place.path}/${name}`);
   const compared = await compare(lock, { folder, made, isOwn }, { ports, progress, drain });
+  const faults = compared.findings.filter(({ severity }) => severity === 'fault');
+  if (faults.length > 0) await requireCpu(place, made, ports);
   tell(compared.findings);
   await place.removeFolder(DOWNLOADS_FOLDER, inputs.downloaded);
   if (request.keep) await place.keep();
   else await place.remove(listWrittenFiles(await readExistingLock(made)));
   const { checked } = compared;
-  const faults = compared.findings.filter(({ severity }) => severity === 'fault');
   const differences = faults.length;
   const hasOtherHeaders = compared.findings.some(({ kind }) => kind === releaseFaults.otherHeaders);
   const isSame = differences === 0;
@@ -130,6 +132,17 @@ export async function reproduce(
   });
   if (!isSame) throw notReproduced(faults, isOwn ? undefined : producerHint(maker));
   report({ ...done, seconds: (ports.clock.now() - startMs) / 1000 });
+}
+
+/** Deletes a result in which a graphics card may have taken part. @throws Unconfirmed */
+async function requireCpu(
+  place: RebuildFolder,
+  made: ReleaseFolder,
+  { undoLog }: ReproducePorts,
+): Promise<void> {
+  if (undoLog?.hasCards !== true) return;
+  await place.remove(listWrittenFiles(await readExistingLock(made)));
+  throw new Unconfirmed();
 }
 
 function notReproduced(faults: readonly Finding[], hint: string | undefined): FaultError {

@@ -126,7 +126,9 @@ export class WindowBlocks implements WindowTask {
     this.#openParts(planned);
     if (this.#failure !== undefined) throw this.#failure.error;
     const ids = plan.outputs.map(({ id }) => id);
-    const run = homes.open(runId(this.#request.tensors.sha256, ['step', ...ids]));
+    const run = homes.open(
+      runId(this.#request.tensors.sha256, ['step', ...ids, ...homes.generation]),
+    );
     homes.settle('quantize', false);
     const outputs = plan.outputs.map((part, at) => ({
       ...part,

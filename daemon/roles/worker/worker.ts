@@ -51,6 +51,8 @@ interface SharedRun extends LeasesOfRun {
   /** Whether it has had a lease. */
   isBegun?: boolean;
   isSealed?: boolean;
+  /** Whether this machine's graphics card has miscomputed meanwhile. */
+  isSuspect?: boolean;
   steps: number;
   stage?: Promise<Stage>;
   fetched?: FetchedWeights;
@@ -141,6 +143,11 @@ export class Worker {
     });
   }
 
+  /** Deletes what the current runs have stored when their calls end. Their coordinators start them again under other ids. */
+  distrustRuns(): void {
+    for (const shared of this.#runs) shared.isSuspect = true;
+  }
+
   #find(caller: PeerId, run: RunId): SharedRun | undefined {
     return this.#runs.find((each) => each.caller === caller && each.run === run);
   }
@@ -186,13 +193,13 @@ export class Worker {
   }
 
   async #close(shared: SharedRun): Promise<void> {
-    const { run, isSealed, over, stage, unpin } = shared;
+    const { run, isSealed, isSuspect, over, stage, unpin } = shared;
     const { store, sha256 } = this.#ports;
     this.#runs = this.#runs.filter((each) => each !== shared);
     over.abort();
     for (const each of unpin) each();
     (await stage)?.close();
-    if (!isSealed || this.#runs.some((each) => each.run === run)) return;
+    if (!(isSealed || isSuspect) || this.#runs.some((each) => each.run === run)) return;
     await Promise.all([store.drop(run), store.drop(sumsFolder(sha256, run))]);
   }
 

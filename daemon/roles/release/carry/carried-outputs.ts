@@ -126,6 +126,7 @@ export class CarriedOutputs {
     const found = there.tensors.map((tensor) => ({ file: source.named ?? file, tensor }));
     const files = [planCopy(file, metadata, found)];
     const copy = { source, files, directory: outDir, overwrite: true, inPlace: true };
+    this.#ports.undoLog?.exempt(outDir, file);
     const onProgress: typeof report = (event) => event.type === 'progress' && report(event);
     await copyGguf(copy, this.#ports, onProgress, drain).finally(() => source.close());
   }

@@ -53,7 +53,7 @@ export async function beginShortPass(
     { ...context, resumes: false },
   );
   // A resumed run skips this pass, and must still find its homes' folder.
-  homes.open(runId(ports.sha256, ['home', opened.name]));
+  homes.open(runId(ports.sha256, ['home', opened.name, ...homes.generation]));
   // Experts get their blocks from the whole text, in which they see more tokens.
   const { chunks, chunkTokens } = text.calibration;
   const times = (chunks.length * chunkTokens) / (GROUP_CHUNKS * excerpt.chunkTokens);
