@@ -30,7 +30,11 @@ import type { Lock } from './adapters/disk/lock-file.ts';
 import { errorText, LogFile } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
-import { loadForward } from './adapters/native/forward.ts';
+import { readTestOptions } from './adapters/gpu/card.ts';
+import { GpuJobs } from './adapters/gpu/gpu-jobs.ts';
+import { withGpuLayers } from './adapters/gpu/gpu-layers.ts';
+import { MachineGpu } from './adapters/gpu/machine-gpu.ts';
+import { type ForwardAddon, loadForward } from './adapters/native/forward.ts';
 import { freeMemory } from './adapters/native/free-memory.ts';
 import { loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { loadSystemCalls } from './adapters/native/system.ts';
@@ -60,9 +64,8 @@ import { openGpuGuard } from './open-gpu-guard.ts';
 import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
-import type { Gpu } from './ports/gpu.ts';
 import type { Clock } from './ports/index.ts';
-import type { TuningKernels, TuningTools } from './ports/tuning.ts';
+import type { TuningTools } from './ports/tuning.ts';
 import { exitForRestart, type RestartCause } from './restart.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
@@ -144,17 +147,24 @@ const HASHED_HERE_BYTES_MAX = 32 * 1024;
 /** Everything that executes runs, for this machine and for others. */
 async function openWork(settings: Settings, limits: MachineLimits, log: LogFile) {
   const usage = new OwnUsage(clock, settings.threads);
-  const addon = loadKernels({
+  const native = {
     addonPath: settings.addonPath,
     // A machine that computes nothing for others still hashes, and executes its own runs.
     threads: Math.max(1, settings.threads),
     isa: settings.isa,
-  });
+  };
+  const addon = loadKernels(native);
+  const gpu = new MachineGpu({ ...native, ...readTestOptions(process.env) }, log);
+  limits.gpu.follow(gpu, settings, log);
+  const jobs = new GpuJobs(addon, gpu);
   const hash = async (bytes: Uint8Array): Promise<Uint8Array> =>
     bytes.length <= HASHED_HERE_BYTES_MAX ? new Uint8Array(sha256(bytes)) : addon.sha256(bytes);
-  const kernels = usage.timeQuantizing({ ...addon, sha256: hash });
-  const openForward: MeasureTools['openForward'] = (threads) =>
-    usage.timeLayers(forwardOpener(settings)(threads));
+  const quantize: GpuJobs['quantize'] = (job) => jobs.quantize(job);
+  const kernels = usage.timeQuantizing({ ...addon, quantize, sha256: hash });
+  const openForward: MeasureTools['openForward'] = ({ threads, mayUseGpu } = {}) => {
+    const cpu = forwardOpener(settings)(threads);
+    return usage.timeLayers(mayUseGpu ? withGpuLayers(cpu, gpu) : cpu);
+  };
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
   const ledger = await GuestLedger.open(openDurableFiles(settings.dataDirectory));
   const opened = await openPeering(settings, {
@@ -175,11 +185,11 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   const ports = { settings, kernels, clock, sha256, tools, limits };
   const leaving = new Leaving();
   const helps = (): readonly HelpView[] => working?.helps() ?? [];
-  const gpu: Gpu | undefined = undefined;
   const peers = opened && peersOf(opened);
   const gpuGuard = await openGpuGuard({ ...ports, gpu, log, peers });
   const service: Service = new Service({
     ...ports,
+    gpu,
     gpuGuard,
     log,
     helps,
@@ -206,7 +216,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   const isWorking = (): boolean => service.runs.hasWork || (working?.works.size ?? 0) > 0;
   keepAwake(system, isWorking, log);
   followPauses(limits.pauses, clock, log, () => freeMemory(settings.addonPath));
-  return { kernels, opened, working, service, overviews, storage };
+  return { kernels, gpu, opened, working, service, overviews, storage };
 }
 
 function peersOf({ cluster, guests, hello }: OpenedCluster): ServicePeers {
@@ -231,7 +241,7 @@ async function begin(
   notices: readonly string[],
 ): Promise<void> {
   limitHeapGrowth();
-  const { kernels, opened, working, service, overviews, storage } = await openWork(
+  const { kernels, gpu, opened, working, service, overviews, storage } = await openWork(
     settings,
     limits,
     log,
@@ -282,6 +292,7 @@ async function begin(
     await working?.stop();
     await opened?.cluster.close();
     await server.close();
+    gpu.close();
     kernels.close();
     await rm(path, { force: true });
     if (settings.peering !== undefined) log.write('info', 'the daemon is stopping');
@@ -357,7 +368,7 @@ async function openPeering(
 }
 
 function forwardOpener({ addonPath, threads, isa }: Settings) {
-  return (wanted?: number): TuningKernels =>
+  return (wanted?: number): ForwardAddon =>
     loadForward({ addonPath, planRegisters, threads: wanted ?? Math.max(1, threads), isa });
 }
 

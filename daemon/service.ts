@@ -43,6 +43,7 @@ import { withUploadLimit } from './limits/bandwidth.ts';
 import type { MachineLimits } from './limits/machine-limits.ts';
 import { runNotifyCommand } from './notify-command.ts';
 import { Watches } from './overview/watches.ts';
+import type { Gpu } from './ports/gpu.ts';
 import type { Clock, LocalService, PublishTarget, Source } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
 import type { TuningTools } from './ports/tuning.ts';
@@ -56,7 +57,7 @@ import { RunQueue } from './roles/queue/run-queue.ts';
 import { choose } from './roles/runs/choose.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
-import { countLocalLeases } from './roles/shared/offers.ts';
+import { countLocalLeases, type Offer } from './roles/shared/offers.ts';
 import { Builder, type BuilderPorts } from './roles/spread/builder.ts';
 import { Dispatcher } from './roles/spread/dispatcher.ts';
 import type { StartPorts } from './roles/start-run.ts';
@@ -76,6 +77,7 @@ interface ServiceOptions {
   readonly peers: ServicePeers | undefined;
   readonly tools: MeasureTools & TuningTools;
   readonly guestAccess?: GuestAccess;
+  readonly gpu: Pick<Gpu, 'isEnabled'>;
   readonly gpuGuard: GpuGuard;
   readonly log: LogFile;
   readonly limits: MachineLimits;
@@ -151,12 +153,7 @@ export class Service implements LocalService {
         const { dir, base } = parse(system.toPortablePath(path));
         return { directory: dir, file: base };
       },
-      offer: {
-        leasesMax: countLocalLeases(settings.threads),
-        memoryBytes: settings.ramBytes,
-        bytesPerSecond: peers?.bytesPerSecond ?? 1,
-        multiplicationsPerSecond: peers?.multiplicationsPerSecond ?? 1,
-      },
+      offer: ownOffer(options),
       network: () => peers?.network(),
       isSigned: (peer, message, signature) => {
         const key = publicKeyOf(peer);
@@ -373,6 +370,16 @@ function assignmentsIn({ dataDirectory }: Settings): BuilderPorts['assignments']
     return idle.sort((one, other) => changedMs(other) - changedMs(one));
   };
   return { ...folders, pin, listIdle };
+}
+
+function ownOffer({ settings, peers, gpu }: ServiceOptions): Offer {
+  return {
+    leasesMax: countLocalLeases(settings.threads),
+    hasGpu: () => gpu.isEnabled,
+    memoryBytes: settings.ramBytes,
+    bytesPerSecond: peers?.bytesPerSecond ?? 1,
+    multiplicationsPerSecond: peers?.multiplicationsPerSecond ?? 1,
+  };
 }
 
 function recipesOf(ports: StartPorts): LocalRecipes {

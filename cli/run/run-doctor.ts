@@ -26,6 +26,8 @@ import { writeWrapped } from '../format.ts';
 
 // Keeps the whole command, including start-up, under ten seconds.
 const SECONDS_MAX = 9;
+// The first time, a card's driver compiles the kernels.
+const GPU_SECONDS_MAX = 120;
 
 export interface AreaFinding extends Finding {
   readonly area: Area | 'ollama';
@@ -67,14 +69,15 @@ async function check(script: string, area: Area, request: DoctorRequest): Promis
   createInterface(child.stderr).on('line', (line) => {
     why = line;
   });
-  const signal = AbortSignal.timeout(1000 * SECONDS_MAX);
+  const seconds = area === 'gpu' ? GPU_SECONDS_MAX : SECONDS_MAX;
+  const signal = AbortSignal.timeout(1000 * seconds);
   try {
     const [, killedBy] = await once(child, 'close', { signal });
     // On Windows, Node can crash while it exits.
     if (hasFinished) return findings;
     why = killedBy ?? why;
   } catch (error) {
-    why = signal.aborted ? `no answer in ${SECONDS_MAX} s` : reasonOf(error);
+    why = signal.aborted ? `no answer in ${seconds} s` : reasonOf(error);
     // A process that waits for a dead disk may not even die.
     child.kill('SIGKILL');
     for (const pipe of child.stdio) pipe?.destroy();

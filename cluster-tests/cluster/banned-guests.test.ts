@@ -87,7 +87,7 @@ beforeAll(async () => {
   service = new Service({
     settings: parseSettings(args, process.env, { ...installed, selfTests: readSelfTests() }),
     ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
-    ...{ limits, log, gpuGuard },
+    ...{ limits, log, gpuGuard, gpu: { isEnabled: false } },
     records: await openRunRecords(at('data', 'runs')),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),

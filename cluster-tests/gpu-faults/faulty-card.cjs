@@ -22,6 +22,7 @@ globalThis.faultyCard = {
   get isEnabled() {
     return suspensions === 0 && readScript() !== undefined;
   },
+  beginRun() {},
   suspend() {
     suspensions++;
     return () => suspensions--;

@@ -20,6 +20,7 @@ type Check = (request: DoctorRequest) => AsyncIterable<Finding>;
 // Loading takes longer than checking, so each process loads its own area only.
 const checks: Record<Area, () => Promise<Check>> = {
   machine: async () => (await import('./machine.ts')).checkMachine,
+  gpu: async () => (await import('./gpu.ts')).checkGpu,
   disk: async () => (await import('./disk.ts')).checkDisk,
   cluster: async () => (await import('./cluster.ts')).checkCluster,
   hub: async () => (await import('./hub.ts')).checkHub,

@@ -28,6 +28,10 @@ class FakeGpu implements Gpu {
     this.choices.push(choice);
   }
 
+  beginRun(): never {
+    throw new Error('no limit begins a run');
+  }
+
   suspend(): never {
     throw new Error('no limit suspends the card');
   }

@@ -3,29 +3,13 @@
  * what it can do, repeat a sample on the CPU before a call returns, and use the CPU if the card fails.
  */
 
+import type { GpuWork } from '../../proto/events/gpu-work.ts';
+
 export interface GpuFault {
   /** Only after a mismatch may earlier results be wrong. */
   readonly kind: 'mismatch' | 'crash' | 'hang' | 'memory' | 'self-test' | 'unusable';
   /** A clause for the user that names the card, such as "NVIDIA GeForce RTX 3060 cannot be used: it has stopped answering". */
   readonly why: string;
-}
-
-/** How one kind of work was divided. */
-export interface GpuShare {
-  readonly gpu: number;
-  /** What the card could not take. */
-  readonly cpu: number;
-  /** The part of `gpu` that the CPU has repeated. */
-  readonly checked: number;
-}
-
-/** Totals since the daemon has started, for the time in which a card was in use. */
-export interface GpuWork {
-  readonly name: string;
-  /** Tokens times layers. */
-  readonly layers: GpuShare;
-  /** Refined weights. */
-  readonly weights: GpuShare;
 }
 
 /** `best` is the usable card with the most memory, and a number is an index of `nvidia-smi`. */
@@ -34,7 +18,7 @@ export type GpuChoice = 'off' | 'best' | number;
 export interface Gpu {
   /** False if it is certain that work which starts now stays on the CPU, as on a machine without a driver. */
   readonly isEnabled: boolean;
-  /** Undefined until a card has passed its self-test and its benchmark. */
+  /** Totals since the daemon has started; undefined until a card has passed its self-test and its benchmark. */
   readonly work: GpuWork | undefined;
   /** Takes effect with the next call of a kernel. It also lets a card try again after a fault. */
   choose(choice: GpuChoice): void;

@@ -41,6 +41,9 @@ const ptxFlags = [
   ...['-mllvm', '-inline-threshold=1000000'],
 ];
 
+// With little optimization, GCC cannot see that the IQ quantizers fill their arrays.
+const emulatorFlags = ['-DQUANTD_EMULATED', '-Wno-unknown-warning-option', '-Wno-maybe-uninitialized'];
+
 /**
  * The first of $QUANTD_CLANG, or of the usual names, that can make the PTX; undefined if none can.
  * @param {NodeJS.ProcessEnv} environment
@@ -98,7 +101,7 @@ export function planEmulator() {
     objects: sources.map((source) => ({
       name: `emulated-${path.basename(source)}`,
       source,
-      flags: [...deviceFlags, '-DQUANTD_EMULATED', ...flags],
+      flags: [...deviceFlags, ...emulatorFlags, ...flags],
     })),
   });
   return [

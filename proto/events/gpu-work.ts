@@ -1,7 +1,7 @@
 /** What a graphics card has done during a run. Runs at the same time count each other's work. */
 
 /** How one kind of work was divided. */
-interface GpuShare {
+export interface GpuShare {
   readonly gpu: number;
   /** What the card could not take. */
   readonly cpu: number;

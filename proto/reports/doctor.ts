@@ -7,7 +7,7 @@
 import type { RunRecord } from '../formats/run-record.ts';
 import type { HubAccess } from '../requests/requests.ts';
 
-export const AREAS = ['machine', 'disk', 'cluster', 'hub', 'llama.cpp'] as const;
+export const AREAS = ['machine', 'gpu', 'disk', 'cluster', 'hub', 'llama.cpp'] as const;
 export type Area = (typeof AREAS)[number];
 
 export interface DoctorRequest {
@@ -54,6 +54,12 @@ export const problems = {
   'isa-unavailable': 'fault',
   /** The kernels are slow because of `QUANTD_ISA`, an old CPU or Rosetta. */
   'isa-slow': 'warning',
+  /** NVIDIA's driver is installed, but the kernels for its cards are not compiled. */
+  'gpu-kernels-missing': 'warning',
+  /** The graphics card is too old or too full, or its driver fails. */
+  'gpu-unusable': 'warning',
+  /** The graphics card has computed other bytes than the CPU. */
+  'gpu-wrong': 'warning',
   /** The machine has less than 512 MiB of memory. */
   'little-memory': 'warning',
   /** The daemon offers more memory than the machine has. */

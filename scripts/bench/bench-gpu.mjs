@@ -20,7 +20,7 @@ import { launcher, root } from '../../cluster-tests/support/built.ts';
 import { writeLayers } from '../../cluster-tests/support/checkpoints/real-shapes.ts';
 
 /**
- * @import { GpuShare, GpuWork } from '../../daemon/ports/gpu.ts'
+ * @import { GpuShare, GpuWork } from '../../proto/events/gpu-work.ts'
  * @import { RunEvent, StageCosts } from '../../proto/events/events.ts'
  * @import { FileScore } from '../../proto/events/score.ts'
  * @typedef {'gpu' | 'cpu'} Side

@@ -61,6 +61,11 @@ export class Card {
     return fromAddon(this.#options.addonPath, 'suiteHashes') as Record<string, string>;
   }
 
+  /** The cases of the suite that it has passed. */
+  get passed(): string[] {
+    return [...this.#passed];
+  }
+
   /** Starts its process if that has ended. One caller at a time. @throws CardFailure */
   async open(): Promise<NativeCard> {
     if (this.#process !== undefined) return this.#process.native;

@@ -8,7 +8,8 @@
 import { execFile } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import type { Gpu, GpuChoice, GpuFault, GpuShare, GpuWork } from '../../ports/gpu.ts';
+import type { GpuShare, GpuWork } from '../../../proto/events/gpu-work.ts';
+import type { Gpu, GpuChoice, GpuFault } from '../../ports/gpu.ts';
 import type { Log } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { Card, type CardOptions, hasDriver, WrongHash } from './card.ts';

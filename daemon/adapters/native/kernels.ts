@@ -204,7 +204,7 @@ export function fromAddon(addonPath: string, name: string): unknown {
   }
   assert(typeof loaded === 'object' && loaded !== null, `${addonPath} is no addon`);
   const made = Reflect.get(loaded, name);
-  assert(typeof made === 'function', `${addonPath} defines no ${name}`);
+  assert(made !== undefined, `${addonPath} defines no ${name}`);
   return made;
 }
 

@@ -9,9 +9,10 @@
  */
 
 import type { Report } from '../../../proto/events/events.ts';
+import type { GpuWork } from '../../../proto/events/gpu-work.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { GpuStanding } from '../../../proto/peer/peer-messages.ts';
-import type { Gpu, GpuFault, GpuWork } from '../../ports/gpu.ts';
+import type { Gpu, GpuFault } from '../../ports/gpu.ts';
 import type { DurableFiles, Log } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -108,6 +109,7 @@ export class GpuGuard {
     work: (attempt: Attempt<Ports>) => Promise<Result>,
   ): Promise<Result> {
     const log = this.#logs.take(command.id);
+    this.#parts.gpu?.beginRun();
     const workBefore = structuredClone(this.#parts.gpu?.work);
     const course: Course = { log, workBefore, isCpuOnly: false, heedsGuests: true };
     try {

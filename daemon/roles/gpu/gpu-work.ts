@@ -1,6 +1,6 @@
 /** Computes what a card has done during one run. */
 
-import type { GpuShare, GpuWork } from '../../ports/gpu.ts';
+import type { GpuShare, GpuWork } from '../../../proto/events/gpu-work.ts';
 
 /** Undefined if the card has done nothing in between. Runs at the same time count each other's work. */
 export function workBetween(

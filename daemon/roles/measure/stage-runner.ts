@@ -412,7 +412,7 @@ export class StageRunner {
     const layer = model.layers[index];
     const prepared = stage.prepared[index - stage.from];
     assert(layer !== undefined && prepared !== undefined, `layer ${index} has arrived`);
-    const isFirst = !stage.sums.has(index);
+    let areSumsEmpty = !stage.sums.has(index);
     const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
     const isCounted = account !== undefined || !hasLayerResults(model);
@@ -421,9 +421,9 @@ export class StageRunner {
       const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
       await this.#takeTurn(stage);
       const job = this.#job(layer, index, ubatch, at, chunks);
-      const areSumsEmpty = isFirst && at === 0;
       const startMs = clock.now();
       const { bad } = await prepared.run({ ...job, ...sums, areSumsEmpty }, stage.signal);
+      areSumsEmpty = false;
       stage.computeMs += clock.now() - startMs;
       for (const slot of bad) stage.bad.add(ubatch.chunks[at + slot] ?? 0);
       if (bad.length > 0) return;

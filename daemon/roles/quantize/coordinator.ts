@@ -25,7 +25,7 @@ import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
 import { Machines } from '../shared/machines.ts';
-import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
+import { LOCAL_PEER, localOfferFor, offerOf, plannedShares } from '../shared/offers.ts';
 import type { BlocksShare, BlocksWork } from '../shared/provenance.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
@@ -85,7 +85,9 @@ export class Coordinator {
       stop: this.#stop,
       onJoined: (machines) => {
         const peers = machines.map(({ peer, connected }) =>
-          connected ? offerOf(connected, outputBytes?.get(peer)) : localOffer(parts.offer),
+          connected
+            ? offerOf(connected, outputBytes?.get(peer))
+            : localOfferFor(parts.plan, parts.offer),
         );
         this.#feed({ kind: 'peers-joined', peers });
         this.#noticeLimit();

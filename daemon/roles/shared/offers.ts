@@ -16,6 +16,8 @@ export interface Offer {
   readonly bytesPerSecond: number;
   /** As Hello.multiplicationsPerSecond; 0 leaves all layers to other peers. */
   readonly multiplicationsPerSecond: number;
+  /** Whether a graphics card may refine now. */
+  readonly hasGpu?: () => boolean;
 }
 
 export interface PlannedShare {
@@ -28,6 +30,8 @@ export interface PlannedShare {
 export const LOCAL_PEER = 'local';
 // This many overlap reading and writing with computing.
 const LEASES_BEYOND_THREADS = 2;
+// About the tasks of one layer of an 8B model.
+const GPU_LEASES = 192;
 const LEASE_BATCH_MAX = 16;
 // The control link has to buffer them all.
 const REMOTE_LEASES_MAX = 160;
@@ -53,6 +57,13 @@ export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): P
     diskBytes: Number.MAX_SAFE_INTEGER,
     isLocal: true,
   };
+}
+
+/** A graphics card refines many tasks at once, as far as the memory allows. */
+export function localOfferFor({ tasks }: Plan, offer: Offer): PeerOffer {
+  const usesGpu = offer.hasGpu?.() === true && tasks.some(({ moments }) => moments !== undefined);
+  const leasesMax = usesGpu ? Math.max(offer.leasesMax, GPU_LEASES) : offer.leasesMax;
+  return localOffer({ ...offer, leasesMax });
 }
 
 /** @param outputBytes that outputs take of its disk */
