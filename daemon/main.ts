@@ -154,7 +154,10 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
     isa: settings.isa,
   };
   const addon = loadKernels(native);
-  const gpu = new MachineGpu({ ...native, ...readTestOptions(process.env) }, log);
+  const gpu = new MachineGpu(
+    { ...native, buildDirectory: settings.buildDirectory, ...readTestOptions(process.env) },
+    log,
+  );
   limits.gpu.follow(gpu, settings, log);
   const jobs = new GpuJobs(addon, gpu);
   const hash = async (bytes: Uint8Array): Promise<Uint8Array> =>

@@ -16,6 +16,7 @@
  *     --zig=PLATFORM-ARCH                   the same for that platform, with $ZIG as the cross compiler
  *     --ptx                                 also the kernels of graphics cards, in ptx/ beside the addon; with
  *                                           NVIDIA's driver and a recent clang, that is the default
+ *     --only-ptx                            nothing but those, in ptx/
  *     --emulator                            also build/kernels/emulator, a card for tests
  *     --into=DIR                            instead of build/kernels; for a prebuilt addon, instead of build
  *     --cache=DIR                           keeps the objects there, for several checkouts, and deletes none
@@ -56,6 +57,7 @@ const { values: options } = parseArgs({
     sanitize: { type: 'boolean', default: false },
     fuzz: { type: 'boolean', default: false },
     ptx: { type: 'boolean', default: false },
+    'only-ptx': { type: 'boolean', default: false },
     emulator: { type: 'boolean', default: false },
     zig: { type: 'string' },
     into: { type: 'string' },
@@ -63,8 +65,9 @@ const { values: options } = parseArgs({
   },
 });
 const isPrebuilt = options.prebuilt || options.zig !== undefined;
+const isForOthers = isPrebuilt || options['only-ptx'];
 const outDirectory =
-  options.into === undefined || isPrebuilt
+  options.into === undefined || isForOthers
     ? path.join(rootDirectory, 'build', 'kernels')
     : options.into;
 const objectsDirectory = options.cache ?? path.join(outDirectory, 'objects');
@@ -246,11 +249,9 @@ function writeStamp(stamp) {
   renameSync(temporary, stampFile);
 }
 
-/** Replaces the folder `ptx` beside an addon. */
-async function buildPtx(beside, compiler) {
+async function buildPtx(folder, compiler) {
   const modules = nameObjects(gpu.planPtxModules(), { compiler, folder: 'ptx' });
   await compile(modules, compiler);
-  const folder = path.join(beside, 'ptx');
   mkdirSync(folder, { recursive: true });
   for (const { name, file } of modules) copyFileSync(file, path.join(folder, `${name}.ptx`));
 }
@@ -258,12 +259,14 @@ async function buildPtx(beside, compiler) {
 /** A build for this machine leaves the card out unless it may have one. Kernels of an older addon would not fit. */
 async function providePtx(beside) {
   const folder = path.join(beside, 'ptx');
-  if (!options.ptx && (isPrebuilt || !(hasNvidiaDriver() || existsSync(folder)))) return;
+  const isRequired = options.ptx || options['only-ptx'];
+  const isPackaged = existsSync(path.join(rootDirectory, 'build', 'ptx'));
+  if (!isRequired && !existsSync(folder) && (isPackaged || !hasNvidiaDriver())) return;
   const compiler = gpu.findPtxCompiler(process.env);
-  if (compiler !== undefined) return buildPtx(beside, compiler);
+  if (compiler !== undefined) return buildPtx(folder, compiler);
   rmSync(folder, { recursive: true, force: true });
   const why = 'the kernels for graphics cards need clang';
-  if (options.ptx) throw new BuildError(`${why}\n${gpu.CLANG_ADVICE}`, EXIT_ENVIRONMENT);
+  if (isRequired) throw new BuildError(`${why}\n${gpu.CLANG_ADVICE}`, EXIT_ENVIRONMENT);
   console.log(
     `kernels: ${why}, so the card stays unused; ${gpu.CLANG_ADVICE}, then run quantd doctor`,
   );
@@ -308,7 +311,6 @@ async function buildPrebuilt(plan) {
   const made = await link(objects, compiler, { into, shared: true, portable: true });
   if (!cross) selfTest(made);
   renameSync(made, into);
-  await providePtx(path.dirname(into));
   console.log(`kernels: built ${path.relative(rootDirectory, into)}`);
 }
 
@@ -412,6 +414,7 @@ function chooseSets({ compiler, system, architecture, cross, sanitize }) {
 }
 
 async function main() {
+  if (options['only-ptx']) return providePtx(options.into ?? outDirectory);
   const compiler = options.zig ? chooseZig(options.zig) : chooseCompiler(options.fuzz);
   const [system, target] = options.zig?.split('-') ?? [process.platform, options.target];
   const architecture = toolchain.architectureOf(target);

@@ -15,7 +15,8 @@ const DESCRIPTION = [
   ...['name', 'version', 'description', 'license', 'type', 'engines', 'os', 'cpu', 'bin'],
   ...['types', 'exports'],
 ];
-const PROGRAMS = /^checks[\\/]|read-grids/;
+const SOURCES = /\.(cpp|h|inc|mjs)$|initializer_list$/;
+const FOR_DEVELOPERS = /^checks[\\/]|read-grids|emulator[\\/]driver/;
 
 /** @param platforms for which it has the native parts of other packages */
 export async function layOutPackage(into, platforms) {
@@ -28,7 +29,7 @@ export async function layOutPackage(into, platforms) {
   for (const file of ['LICENSE', 'README.md', 'SECURITY.md', 'docs', 'cli/quantd']) copy(file);
   for (const script of ['install.sh', 'install.ps1']) copy(`cli/installer/${script}`);
   for (const name of readdirSync(join(root, 'kernels'), { recursive: true })) {
-    if (/\.(cpp|h|inc|mjs)$/.test(name) && !PROGRAMS.test(name)) copy(`kernels/${name}`);
+    if (SOURCES.test(name) && !FOR_DEVELOPERS.test(name)) copy(`kernels/${name}`);
   }
   for (const [name, files] of Object.entries(HEADERS)) {
     for (const file of files) copy(`node_modules/${name}/${file}`);

@@ -14,7 +14,13 @@ import { parseArgs } from 'node:util';
 import { thisPlatform } from './native-parts.mjs';
 import { NOTICE_SEPARATOR } from './notice.mjs';
 import { layOutPackage } from './package-layout.mjs';
-import { allPlatforms, buildPrebuilt, linuxPlatforms, usesZig } from './packaging/prebuilds.mjs';
+import {
+  allPlatforms,
+  buildPrebuilt,
+  buildPtx,
+  linuxPlatforms,
+  usesZig,
+} from './packaging/prebuilds.mjs';
 import { readRuntimeLicences } from './packaging/zig-toolchain.mjs';
 import { buildOfCheckout, installPackages, runNpm } from './setup.mjs';
 
@@ -70,6 +76,7 @@ if (values.url !== undefined && !(URL.canParse(values.url) && /^https?:/.test(va
 const platforms = choosePlatforms();
 installPackages(false);
 const staging = prepareStaging();
+buildPtx(platforms, staging);
 for (const platform of platforms) buildPrebuilt(platform, staging, values.isa);
 await layOutPackage(staging, platforms);
 for (const licence of platforms.some(usesZig) ? readRuntimeLicences() : []) {

@@ -47,9 +47,9 @@ const TOOL_MISSING = 3;
 /** An area may be named in the plural. @param {string} area @param {string} name */
 const isInArea = (area, name) => name.includes(area.replace(/s$/, ''));
 
-/** @param {string} script */
-function runScript(script) {
-  const { status } = spawnSync(process.execPath, [script], { stdio: 'inherit' });
+/** @param {string[]} command a script and its arguments */
+function runScript(...command) {
+  const { status } = spawnSync(process.execPath, command, { stdio: 'inherit' });
   return status === 0 || (status === TOOL_MISSING && process.env.CI === undefined);
 }
 
@@ -68,6 +68,8 @@ const isChosen = (name) => areas.length === 0 || areas.some((area) => isInArea(a
 
 await setup({ dev: true });
 provide(Object.keys(TOOLS), Object.values(TOOLS).flat());
+// Several test files need it at once.
+runScript('kernels/build.mjs', '--only-ptx');
 const scripts = Object.entries(SCRIPTS).filter(([name]) => isChosen(name));
 const failedScripts = scripts.filter(([, script]) => !runScript(script));
 const { hasPassed } = await runTests(longFiles.filter(isChosen), 'long');

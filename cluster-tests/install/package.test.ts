@@ -27,7 +27,8 @@ import { sampleCases, soakTest } from '../support/soak.ts';
 
 const SOURCE = 'fixtures/tiny-gemma4';
 const WORDS = ['--type', 'Q4_K_M', '--name', 'tiny'];
-const TARBALL_BYTES_MAX = 6_000_000;
+// The kernels for graphics cards take 1.3 MB of it.
+const TARBALL_BYTES_MAX = 7_300_000;
 const reason = process.platform === 'linux' ? undefined : 'the package is made on Linux';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -105,6 +106,8 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
   test('installs without a compiler, gives identical output and leaves no files behind', async () => {
     const tarball = ownTarball();
     expect(readFileSync(tarball).length).toBeLessThan(TARBALL_BYTES_MAX);
+    const names = execFileSync('tar', ['tzf', tarball], { encoding: 'utf8' });
+    expect(names).toContain('package/build/ptx/descend-Q4_K.ptx');
     const user = await makeUser(process.execPath);
     try {
       await must(install(user, tarball));

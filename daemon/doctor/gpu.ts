@@ -1,8 +1,8 @@
 /** Says why the graphics card is not used, or else tests and times it. */
 
 import { availableParallelism } from 'node:os';
-import { dirname } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { dirname, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import type { Checkup } from '../../proto/reports/cluster.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import type { GpuDecision } from '../../proto/reports/upkeep.ts';
@@ -20,6 +20,8 @@ import { askDaemon } from './holders.ts';
 // The other formats are tested when a run first needs them, since each takes seconds to compile.
 const TESTED_JOBS = 'jobs Q4_K';
 const HASH_DIGITS = 8;
+// This module is bundled into a folder below it.
+const buildDirectory = dirname(process.argv[1] ?? '');
 
 export async function* checkGpu(request: DoctorRequest): AsyncIterable<Finding> {
   const tested = readTestOptions(process.env);
@@ -41,7 +43,8 @@ export async function* checkGpu(request: DoctorRequest): AsyncIterable<Finding> 
   }
   const threads = parseLimits(store.stored.options).threads || availableParallelism();
   const index = decision.choice === 'best' ? undefined : decision.choice;
-  const card = new Card({ addonPath: request.addonPath, threads, ...tested }, index);
+  const { addonPath } = request;
+  const card = new Card({ addonPath, buildDirectory, threads, ...tested }, index);
   if (request.needsBuild || !card.hasKernels) {
     yield await explainNoKernels(request);
     return;
@@ -70,10 +73,10 @@ interface Modules {
 }
 
 async function explainNoKernels({ addonPath }: DoctorRequest): Promise<Finding> {
-  const kernels = new URL('../kernels/', pathToFileURL(process.argv[1] ?? ''));
-  const modules = new URL('gpu/modules.mjs', kernels);
+  const kernels = join(buildDirectory, '..', 'kernels');
+  const modules = pathToFileURL(join(kernels, 'gpu', 'modules.mjs'));
   const { CLANG_ADVICE, findPtxCompiler } = (await import(modules.href)) as Modules;
-  const build = [process.execPath, fileURLToPath(new URL('build.mjs', kernels)), '--ptx'];
+  const build = [process.execPath, join(kernels, 'build.mjs'), '--ptx'];
   const first = findPtxCompiler(process.env) === undefined ? `${CLANG_ADVICE}, then ` : '';
   return found('gpu-kernels-missing', 'the card is not used: its kernels are not compiled', {
     hint: `${first}compile them, which takes a minute`,

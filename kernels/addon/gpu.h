@@ -201,7 +201,7 @@ class GpuBorder : public Promising<GpuBorder> {
   // The hash that the card gives for a case of the suite.
   Napi::Value HashSuiteCase(const Napi::CallbackInfo& call) {
     return Ask(call, [this, name = call[0].IsString() ? call[0].As<Napi::String>().Utf8Value() : ""] {
-      return [hash = HashCase(*card_, name)](Napi::Env env) { return Napi::String::New(env, hash); };
+      return [hash = card_->Hash(name)](Napi::Env env) { return Napi::String::New(env, hash); };
     });
   }
 

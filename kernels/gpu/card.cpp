@@ -5,6 +5,7 @@
 #include <numeric>
 #include <utility>
 
+#include "contract/suite.h"
 #include "gpu/refiner.h"
 #include "gpu/slice.h"
 
@@ -82,7 +83,7 @@ std::optional<LayerPlan> PlanLayer(const LayerSpec& layer, size_t chunks, size_t
     if (has_sums) call.sums.memory = work.Take<uint8_t>(SumsBytes(layer));
     call.RunSlice(0, slice_chunks, {}, {}, never);
     // Another routing or a last, shorter slice can have a few more descriptions.
-    const size_t bytes = work.peak_bytes() + work.peak_bytes() / 64 + part_bytes / 16;
+    const size_t bytes = TakenBytes(work.peak_bytes() + work.peak_bytes() / 64 + part_bytes / 16);
     const size_t least = std::min(weights.AllBytes(), kPartsMin * weights.LargestPartBytes());
     // Smaller slices are worth it only if all weights then stay on the card.
     const bool may_keep_all = slice_chunks > 1 && weights.AllBytes() <= budget / 2;
@@ -99,6 +100,14 @@ bool Card::Open() {
   if (device_.Open()) part_bytes_ = PartBytes(device_.AvailableBytes());
   if (part_bytes_ == 0) device_.Fail(Failure::kMemory, "it has less than 1 GiB of free memory");
   return device_.IsFine();
+}
+
+std::string Card::Hash(const std::string& name) {
+  has_lacked_memory_ = false;
+  std::string hash = HashCase(*this, name);
+  // A declined case has another hash, which says nothing about the card's arithmetic.
+  if (has_lacked_memory_) device_.Fail(Failure::kMemory, "it has too little free memory");
+  return hash;
 }
 
 size_t Card::LoadAll(const std::vector<Kernel>& kernels) {
@@ -121,6 +130,7 @@ bool Card::RunLayer(const std::shared_ptr<const PreparedLayer>& layer, const Uba
     device_.Fail(Failure::kMemory, "other programs have taken its memory");
   }
   uint8_t* const workspace = plan ? memory_.ProvideWorkspace(plan->workspace_bytes, plan->weight_bytes) : nullptr;
+  has_lacked_memory_ |= workspace == nullptr;
   if (workspace == nullptr) return false;
 
   const size_t sums_bytes = request.sums == nullptr ? 0 : SumsBytes(spec);
@@ -163,7 +173,7 @@ bool Card::RunLayer(const std::shared_ptr<const PreparedLayer>& layer, const Uba
 std::vector<bool> Card::Refine(std::span<const QuantizeRequest* const> jobs, const std::atomic<bool>& stop) {
   Work dry;
   RefineJobs(dry, host_, jobs, stop);
-  const size_t bytes = dry.peak_bytes();
+  const size_t bytes = TakenBytes(dry.peak_bytes());
   const size_t budget = LoadAll(dry.kernels());
   // A layer's calibration may be running in between, and keeps its weights in the rest.
   const size_t share = jobs.size() == 1 ? budget - budget / 8 : budget - budget / 4;
@@ -174,6 +184,7 @@ std::vector<bool> Card::Refine(std::span<const QuantizeRequest* const> jobs, con
   }
   const bool fits = bytes <= std::min(share, kWorkspaceBytesMax) && !stop;
   uint8_t* const workspace = fits ? memory_.ProvideWorkspace(bytes, 0) : nullptr;
+  has_lacked_memory_ |= workspace == nullptr;
   if (workspace == nullptr) return std::vector<bool>(jobs.size());
   Work work(device_, workspace, bytes);
   return RefineJobs(work, host_, jobs, stop);

@@ -31,6 +31,8 @@ class Card final : public BackEnd {
 
   bool Open();
   Device& device() { return device_; }
+  // Of a case of the suite.
+  std::string Hash(const std::string& name);
 
   // It needs no scratch. If it declines, it has changed neither the state nor the sums.
   bool RunLayer(const std::shared_ptr<const PreparedLayer>& layer, const UbatchRequest& request,
@@ -46,6 +48,7 @@ class Card final : public BackEnd {
   Device device_;
   Memory memory_;
   size_t part_bytes_ = 0;
+  bool has_lacked_memory_ = false;
   // Results wait here until all have arrived, since they replace the inputs.
   std::vector<uint8_t> results_;
 };

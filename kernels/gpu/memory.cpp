@@ -4,22 +4,17 @@
 #include <utility>
 
 namespace quantd::gpu {
-namespace {
 
-// A driver hands out memory in pages of this size.
-constexpr size_t kPageBytes = 2 << 20;
-
-// What an allocation may take of the card.
 size_t TakenBytes(size_t bytes) {
+  // A driver hands out memory in pages of this size.
+  constexpr size_t kPageBytes = 2 << 20;
   return bytes < kPageBytes / 2 ? bytes : (bytes + kPageBytes - 1) / kPageBytes * kPageBytes;
 }
-
-}  // namespace
 
 size_t PartBytes(size_t available) { return std::min<size_t>(available / 32, 128 << 20); }
 
 size_t Memory::HeldBytes() const {
-  size_t bytes = TakenBytes(workspace_bytes_);
+  size_t bytes = workspace_bytes_;
   for (const Part& part : parts_) bytes += TakenBytes(part.bytes);
   return bytes;
 }
@@ -60,10 +55,11 @@ uint8_t* Memory::Allocate(size_t bytes) {
 }
 
 uint8_t* Memory::ProvideWorkspace(size_t bytes, size_t weight_bytes) {
-  const bool starves_weights = workspace_bytes_ > bytes && workspace_bytes_ + weight_bytes > budget_;
+  const bool starves_weights = workspace_bytes_ > TakenBytes(bytes) && workspace_bytes_ + weight_bytes > budget_;
   if (workspace_bytes_ >= bytes && !starves_weights) return workspace_;
   if (workspace_ != nullptr) device_.Free(workspace_);
   workspace_bytes_ = 0;
+  bytes = TakenBytes(bytes);
   workspace_ = Allocate(bytes);
   if (workspace_ != nullptr) workspace_bytes_ = bytes;
   return workspace_;

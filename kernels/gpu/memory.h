@@ -16,6 +16,8 @@ inline constexpr size_t kPartsMin = 3;
 // A buffer in it then has fewer than 2^31 numbers.
 inline constexpr size_t kWorkspaceBytesMax = size_t{6} << 30;
 
+// What an allocation may take of the card.
+size_t TakenBytes(size_t bytes);
 // The size of a part on a card that has so much memory available.
 size_t PartBytes(size_t available);
 

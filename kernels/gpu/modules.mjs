@@ -42,7 +42,11 @@ const ptxFlags = [
 ];
 
 // With little optimization, GCC cannot see that the IQ quantizers fill their arrays.
-const emulatorFlags = ['-DQUANTD_EMULATED', '-Wno-unknown-warning-option', '-Wno-maybe-uninitialized'];
+const emulatorFlags = [
+  '-DQUANTD_EMULATED',
+  '-Wno-unknown-warning-option',
+  '-Wno-maybe-uninitialized',
+];
 
 /**
  * The first of $QUANTD_CLANG, or of the usual names, that can make the PTX; undefined if none can.

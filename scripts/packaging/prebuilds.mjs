@@ -1,5 +1,6 @@
 // @ts-check
 // Builds the kernels of a package: with GCC for Linux, and with zig for Windows and macOS.
+import { findPtxCompiler } from '../../kernels/gpu/modules.mjs';
 import { architectureOf } from '../../kernels/toolchain.mjs';
 import { provide } from '../debian-packages.mjs';
 import { thisPlatform } from '../native-parts.mjs';
@@ -13,6 +14,17 @@ export const allPlatforms = ['win32-x64', ...macPlatforms, ...linuxPlatforms];
 /** A Mac builds for itself with its own compiler. @param {string} platform */
 export const usesZig = (platform) =>
   platform === 'win32-x64' || (macPlatforms.includes(platform) && platform !== thisPlatform);
+
+/**
+ * Makes `into`/build/ptx, which serves the graphics cards of every platform. Macs have none.
+ * @param {string[]} platforms @param {string} into
+ */
+export function buildPtx(platforms, into) {
+  if (platforms.every((platform) => macPlatforms.includes(platform))) return;
+  const hasClang = findPtxCompiler(process.env) !== undefined;
+  if (!hasClang && !provide(['clang++-22'], ['clang-22'])) process.exit(3);
+  runOrExit(process.execPath, ['kernels/build.mjs', '--only-ptx', `--into=${into}/build`]);
+}
 
 /**
  * Makes `into`/prebuilds/`platform`/quantd.node.

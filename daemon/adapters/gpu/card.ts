@@ -21,7 +21,10 @@ export interface GpuTestOptions
   readonly idleMs?: number;
 }
 
-export interface CardOptions extends KernelOptions, GpuTestOptions {}
+export interface CardOptions extends KernelOptions, GpuTestOptions {
+  /** The folder of the bundles, where a package has its PTX. A clone has it beside the addon. */
+  readonly buildDirectory: string;
+}
 
 export function readTestOptions({ QUANTD_GPU_TEST = '' }: NodeJS.ProcessEnv): GpuTestOptions {
   return QUANTD_GPU_TEST === '' ? {} : JSON.parse(QUANTD_GPU_TEST);
@@ -42,7 +45,8 @@ export class Card {
   #info: CardInfo | undefined;
 
   constructor(options: CardOptions, index: number | undefined) {
-    const modules = join(dirname(options.library ?? options.addonPath), 'ptx');
+    const own = join(dirname(options.library ?? options.addonPath), 'ptx');
+    const modules = existsSync(own) ? own : join(options.buildDirectory, 'ptx');
     this.#options = { ...options, modules, index };
   }
 

@@ -120,7 +120,9 @@ export class MachineGpu implements Gpu {
         const card = await this.#approve();
         return card && (await work(card));
       } catch (error) {
-        if (error instanceof WrongHash) await this.#fail('self-test', error.message);
+        // A format is tested late, and a card that fails then may have miscomputed before.
+        const kind = this.#approved === undefined ? 'self-test' : 'mismatch';
+        if (error instanceof WrongHash) await this.#fail(kind, error.message);
         else if (isCardFailure(error)) await this.#fail(error.kind, error.message);
         else throw error;
         return undefined;

@@ -2,13 +2,13 @@ import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { SpotChecks } from './spot-checks.ts';
 
-test('at any time, a hundredth of each kind of work has been repeated', () => {
+test('at any time, a hundredth of each kind of work has been repeated', async () => {
   const call = fc.record({
     kind: fc.constantFrom('sums', 'blocks'),
     amount: fc.integer({ min: 1, max: 10_000 }),
     draw: fc.double({ min: 0, max: 0.999, noNaN: true }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(call, { minLength: 50, maxLength: 400 }), (calls) => {
       let drawn = 0;
       const checks = new SpotChecks(undefined, () => drawn);

@@ -7,7 +7,7 @@
 //   units=1          emulates the matrix instructions, which is slow
 //   FAULT=KERNEL:N   from launch N of that kernel on. `wrong` spoils a bit in every KiB of each large download,
 //                    `error` fails the call, `crash` aborts, `hang` never returns, and `full` takes all memory
-//   log=FILE         gets a line with its peak memory whenever that grows
+//   log=FILE         gets the kernel's name for each launch, which helps to choose N
 #include <dlfcn.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -47,7 +47,6 @@ const size_t memory_bytes = kFreeBytesMin + std::stoull(Setting("memory", "70000
 const bool uses_matrix_units = Setting("units") == "1";
 std::map<uint64_t, size_t> allocations;
 size_t used_bytes = 0;
-size_t peak_bytes = 0;
 std::map<std::string, size_t> launches;
 
 bool HasFault(const char* fault) {
@@ -120,12 +119,6 @@ int cuMemAlloc_v2(uint64_t* address, size_t bytes) {
   *address = reinterpret_cast<uintptr_t>(memory);
   allocations[*address] = bytes;
   used_bytes += bytes;
-  if (used_bytes <= peak_bytes) return 0;
-  peak_bytes = used_bytes;
-  if (FILE* const log = fopen(Setting("log").c_str(), "a")) {
-    fprintf(log, "%zu\n", peak_bytes);
-    fclose(log);
-  }
   return 0;
 }
 
@@ -160,6 +153,8 @@ int cuLaunchKernel(const Function* function, unsigned groups, unsigned, unsigned
                    unsigned, unsigned, void*, void** arguments) {
   const LaunchPart& part = *static_cast<const LaunchPart*>(arguments[1]);
   ++launches[function->name];
+  static FILE* const log = fopen(Setting("log").c_str(), "a");
+  if (log != nullptr) dprintf(fileno(log), "%s\n", function->name.c_str());
   if (HasFault("crash")) abort();
   while (HasFault("hang")) sleep(1);
   if (HasFault("error") || uint64_t{groups} * threads < part.end - part.first) return kIllegalAddress;
