@@ -11,13 +11,15 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { root } from '../support/built.ts';
+import { ptxFolder, root } from '../support/built.ts';
 import { provideProgram } from '../support/install/conda.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { isSoak } from '../support/soak.ts';
 
 const execute = promisify(execFile);
-const FOLDER = join(root, 'build', 'kernels', 'ptx');
+// The descent takes seconds for each type, and differs only in a constant.
+const USUAL_MODULES = /descend-(Q4_K|IQ2_XS)\.ptx$|\/(?!descend-)[^/]+$/;
 const OLDEST_AND_NEWEST = ['sm_80', 'sm_120'];
 
 /** Approximations, flushes to zero, and the operations without `.rn`, which the assembler may fuse. */
@@ -40,7 +42,7 @@ test('the search finds what clang makes with its default flags', () => {
 const isWithoutClang = requireOrSkip('the PTX', whyFails('clang++-22', '--version'));
 
 describe.skipIf(isWithoutClang)('the PTX', () => {
-  const listModules = (): string[] => readdirSync(FOLDER).map((name) => join(FOLDER, name));
+  const listModules = (): string[] => readdirSync(ptxFolder).map((name) => join(ptxFolder, name));
   beforeAll(async () => {
     await execute(process.execPath, ['kernels/build.mjs', '--only-ptx'], { cwd: root });
     expect(listModules().length).toBeGreaterThan(30);
@@ -57,7 +59,7 @@ describe.skipIf(isWithoutClang)('the PTX', () => {
     if (ptxas === undefined) return skip();
     const scratch = await makeScratch('ptxas');
     onTestFinished(scratch.remove);
-    for (const file of listModules()) {
+    for (const file of listModules().filter((each) => isSoak || USUAL_MODULES.test(each))) {
       const args = [`-arch=${card}`, '--warning-as-error', file, '-o', join(scratch.path, 'cubin')];
       await expect(execute(ptxas, args), file).resolves.toMatchObject({ stderr: '' });
     }

@@ -155,6 +155,12 @@ function circles(placeOf: (file: string) => string): string[] {
   return left.map(({ from, to }) => `${from} imports ${to}`);
 }
 
+test('the math of the kernels includes no other folder, so that every back end can compile it', () => {
+  const math = native.filter((file) => file.startsWith('kernels/math/'));
+  expect(math.length).toBeGreaterThan(20);
+  expect(linesWith(math, /^#include "(?!math\/)/)).toEqual([]);
+});
+
 test('there are no import cycles between files', () => {
   expect(circles((file) => file)).toEqual([]);
 });

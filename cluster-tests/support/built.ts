@@ -16,6 +16,8 @@ export const root: string = fileURLToPath(new URL('../..', import.meta.url));
 export const addonPath: string = join(root, 'build', 'kernels', 'quantd.node');
 /** What kernels/build.mjs says of the addon. */
 export const stampPath: string = join(root, 'build', 'kernels', 'quantd.json');
+/** The kernels for graphics cards, once `kernels/build.mjs --ptx` has made them. */
+export const ptxFolder: string = join(root, 'build', 'kernels', 'ptx');
 /** The driver of the emulated graphics card. */
 export const emulatedDriver: string = join(root, 'build', 'kernels', 'emulator', 'driver.so');
 /** What `npm run package` puts into the package for a platform such as linux-arm64. */

@@ -1,3 +1,4 @@
+// Builds the tables of math/quantize/iq/codebooks.h on the host, when they are first needed.
 #include "math/quantize/iq/codebooks.h"
 
 #include <stddef.h>

@@ -1,6 +1,6 @@
 // Turns an accumulated Gram matrix into the square that refining reads. docs/internals/refine.md.
-#ifndef QUANTD_REFINE_FINISH_GRAM_H_
-#define QUANTD_REFINE_FINISH_GRAM_H_
+#ifndef QUANTD_BLOCKS_FINISH_GRAM_H_
+#define QUANTD_BLOCKS_FINISH_GRAM_H_
 
 #include <stddef.h>
 #include <stdint.h>

@@ -4,8 +4,8 @@
 //   Gram matrix H of a head ──▶ order, feedback ──▶ a batch of rows of all heads ──▶ their errors
 //
 // docs/internals/refine.md defines the steps. executor/head-gram.h measures H.
-#ifndef QUANTD_REFINE_HEAD_FEEDBACK_H_
-#define QUANTD_REFINE_HEAD_FEEDBACK_H_
+#ifndef QUANTD_BLOCKS_HEAD_FEEDBACK_H_
+#define QUANTD_BLOCKS_HEAD_FEEDBACK_H_
 
 #include <functional>
 #include <map>

@@ -4,8 +4,8 @@
 //
 // Damping that is scaled along with the rest would lose most of the gain. docs/internals/refine.md defines
 // the numbers.
-#ifndef QUANTD_REFINE_SCALED_GRAM_H_
-#define QUANTD_REFINE_SCALED_GRAM_H_
+#ifndef QUANTD_BLOCKS_SCALED_GRAM_H_
+#define QUANTD_BLOCKS_SCALED_GRAM_H_
 
 #include <algorithm>
 #include <vector>

@@ -1,7 +1,7 @@
 // The SHA-256 of the numbers that an operation gives in its self-test. Part of
 // forward-self-test.cpp, split out for length.
-#ifndef QUANTD_FORWARD_FORWARD_DIGEST_H_
-#define QUANTD_FORWARD_FORWARD_DIGEST_H_
+#ifndef QUANTD_CONTRACT_FORWARD_DIGEST_H_
+#define QUANTD_CONTRACT_FORWARD_DIGEST_H_
 
 #include <vector>
 

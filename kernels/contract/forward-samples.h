@@ -1,8 +1,8 @@
 // Generates the numbers that the self-test of the forward pass and its check feed to the kernels.
 // Integer arithmetic alone, and so little of it that cluster-tests/reference/samples.ts can be the
 // same, line by line.
-#ifndef QUANTD_FORWARD_FORWARD_SAMPLES_H_
-#define QUANTD_FORWARD_FORWARD_SAMPLES_H_
+#ifndef QUANTD_CONTRACT_FORWARD_SAMPLES_H_
+#define QUANTD_CONTRACT_FORWARD_SAMPLES_H_
 
 #include <stddef.h>
 #include <stdint.h>

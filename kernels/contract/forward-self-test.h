@@ -1,8 +1,8 @@
 // Tests every operation of the forward pass against a stored hash, as self-test.h does for the
 // quantizers. The hashes are those of cluster-tests/reference/, which performs the same operations
 // on the same samples in another language.
-#ifndef QUANTD_FORWARD_FORWARD_SELF_TEST_H_
-#define QUANTD_FORWARD_FORWARD_SELF_TEST_H_
+#ifndef QUANTD_CONTRACT_FORWARD_SELF_TEST_H_
+#define QUANTD_CONTRACT_FORWARD_SELF_TEST_H_
 
 #include "math/forward/forward.h"
 #include "hash/sha256.h"

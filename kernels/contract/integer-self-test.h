@@ -1,7 +1,7 @@
 // Tests integer matmuls and Gram matrices against stored hashes before they are trusted. The hashes
 // are those of cluster-tests/reference/integers.test.ts, which takes the same samples.
-#ifndef QUANTD_FORWARD_INTEGER_SELF_TEST_H_
-#define QUANTD_FORWARD_INTEGER_SELF_TEST_H_
+#ifndef QUANTD_CONTRACT_INTEGER_SELF_TEST_H_
+#define QUANTD_CONTRACT_INTEGER_SELF_TEST_H_
 
 #include "math/forward/forward.h"
 

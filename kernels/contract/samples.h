@@ -2,8 +2,8 @@
 //
 // Made of integer arithmetic and exact float operations alone, so that every machine makes the
 // same rows and a stored hash can judge it.
-#ifndef QUANTD_SAMPLES_H_
-#define QUANTD_SAMPLES_H_
+#ifndef QUANTD_CONTRACT_SAMPLES_H_
+#define QUANTD_CONTRACT_SAMPLES_H_
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,8 +1,8 @@
 // Tests every kernel against a stored hash, so that a broken CPU, emulator or build is found before
 // it computes a block. Two tables of one process are never merely compared with each other: under a
 // wrong floating-point state both would be wrong alike.
-#ifndef QUANTD_SELF_TEST_H_
-#define QUANTD_SELF_TEST_H_
+#ifndef QUANTD_CONTRACT_SELF_TEST_H_
+#define QUANTD_CONTRACT_SELF_TEST_H_
 
 #include "cpu/dispatch.h"
 

@@ -1,7 +1,7 @@
 // The self-tests of operations that go along the positions of a chunk, and the samples that they
 // share with the others. Part of forward-self-test.cpp, split out for length.
-#ifndef QUANTD_FORWARD_SEQUENCE_SELF_TEST_H_
-#define QUANTD_FORWARD_SEQUENCE_SELF_TEST_H_
+#ifndef QUANTD_CONTRACT_SEQUENCE_SELF_TEST_H_
+#define QUANTD_CONTRACT_SEQUENCE_SELF_TEST_H_
 
 #include <algorithm>
 #include <vector>

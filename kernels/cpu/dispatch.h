@@ -1,6 +1,6 @@
 // Detects which kernels this CPU supports, and chooses the ones to use.
-#ifndef QUANTD_DISPATCH_H_
-#define QUANTD_DISPATCH_H_
+#ifndef QUANTD_CPU_DISPATCH_H_
+#define QUANTD_CPU_DISPATCH_H_
 
 #include "hash/crc32c.h"
 #include "math/kernels.h"

@@ -3,8 +3,8 @@
 // A library linked with fast-math options may set flush-to-zero in the process that loads it, and
 // new threads inherit it. The guard sets nearest-even with subnormals kept, and restores the
 // previous modes.
-#ifndef QUANTD_SIMD_FP_ENVIRONMENT_H_
-#define QUANTD_SIMD_FP_ENVIRONMENT_H_
+#ifndef QUANTD_CPU_FP_ENVIRONMENT_H_
+#define QUANTD_CPU_FP_ENVIRONMENT_H_
 
 #include <stdint.h>
 

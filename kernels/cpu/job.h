@@ -5,8 +5,8 @@
 //
 // Plain C++, so that the check program runs it too. Read next: addon.cpp, which checks what
 // JavaScript passes and then calls this.
-#ifndef QUANTD_JOB_H_
-#define QUANTD_JOB_H_
+#ifndef QUANTD_CPU_JOB_H_
+#define QUANTD_CPU_JOB_H_
 
 #include <atomic>
 #include <vector>

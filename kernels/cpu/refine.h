@@ -4,8 +4,8 @@
 //   row errors e, Gram matrix G ──▶ per 256 columns and 128 rows: g = e G ──▶ descent ──▶ blocks, errors
 //
 // docs/internals/refine.md defines every step. Read next: coordinate-descent.cpp, the descent in one run.
-#ifndef QUANTD_REFINE_REFINE_H_
-#define QUANTD_REFINE_REFINE_H_
+#ifndef QUANTD_CPU_REFINE_H_
+#define QUANTD_CPU_REFINE_H_
 
 #include <functional>
 

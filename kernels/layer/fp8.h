@@ -2,8 +2,8 @@
 // bfloat16 (nearest even), which gives the value in a BF16 copy of the checkpoint.
 //
 // Constants and small functions, for quantization jobs and for a layer's matmuls.
-#ifndef QUANTD_DEQUANTIZE_FP8_H_
-#define QUANTD_DEQUANTIZE_FP8_H_
+#ifndef QUANTD_LAYER_FP8_H_
+#define QUANTD_LAYER_FP8_H_
 
 #include <stddef.h>
 

@@ -5,8 +5,8 @@
 //
 // Registers, weights, statistics and tables are named by their index. What each operation computes
 // is defined in DET-1.md.
-#ifndef QUANTD_EXECUTOR_LAYER_H_
-#define QUANTD_EXECUTOR_LAYER_H_
+#ifndef QUANTD_LAYER_LAYER_H_
+#define QUANTD_LAYER_LAYER_H_
 
 #include <stddef.h>
 #include <stdint.h>

@@ -5,8 +5,8 @@
 // The range is compared with the file's size first, because touching a page past the end of a file
 // kills the process. A file that shrinks later still does: IsIntact rechecks before each use, which
 // leaves a short race. Truncating a checkpoint during a run breaks it anyway.
-#ifndef QUANTD_EXECUTOR_MAPPED_FILE_H_
-#define QUANTD_EXECUTOR_MAPPED_FILE_H_
+#ifndef QUANTD_LAYER_MAPPED_FILE_H_
+#define QUANTD_LAYER_MAPPED_FILE_H_
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,8 +1,8 @@
 // Rows of a checkpoint in NVFP4 or MXFP8, as the numbers of its BF16 copy. DET-1.md §6.
 //
 // A block has few different values, so they are looked up by scale and code.
-#ifndef QUANTD_DEQUANTIZE_MICROSCALED_H_
-#define QUANTD_DEQUANTIZE_MICROSCALED_H_
+#ifndef QUANTD_LAYER_MICROSCALED_H_
+#define QUANTD_LAYER_MICROSCALED_H_
 
 #include <stddef.h>
 #include <stdint.h>

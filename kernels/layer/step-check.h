@@ -1,8 +1,8 @@
 // Checks that the registers, weights and counts of one step fit together.
 //
 // Part of layer.cpp, split out for length.
-#ifndef QUANTD_EXECUTOR_STEP_CHECK_H_
-#define QUANTD_EXECUTOR_STEP_CHECK_H_
+#ifndef QUANTD_LAYER_STEP_CHECK_H_
+#define QUANTD_LAYER_STEP_CHECK_H_
 
 #include "layer/layer.h"
 

@@ -3,8 +3,8 @@
 //   bytes + StoredForm ──▶ ReadRows ──▶ binary32       for job.cpp and for weights.cpp
 //
 // The forms are those of daemon/core/models/stored-form.ts. Nothing is checked here but by IsValid.
-#ifndef QUANTD_DEQUANTIZE_STORED_ROWS_H_
-#define QUANTD_DEQUANTIZE_STORED_ROWS_H_
+#ifndef QUANTD_LAYER_STORED_ROWS_H_
+#define QUANTD_LAYER_STORED_ROWS_H_
 
 #include "layer/fp8.h"
 #include "math/kernels.h"

@@ -4,8 +4,8 @@
 //   block type id ──▶ FindFormat ──▶ Format   (read next: kernels.h; layouts: docs/internals/quantization.md)
 //
 // Constants only, so that every translation unit may include it, whatever it is compiled for.
-#ifndef QUANTD_FORMATS_H_
-#define QUANTD_FORMATS_H_
+#ifndef QUANTD_MATH_FORMATS_H_
+#define QUANTD_MATH_FORMATS_H_
 
 #include <stddef.h>
 #include <stdint.h>

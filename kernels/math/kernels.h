@@ -5,8 +5,8 @@
 //
 // A kernel checks nothing: its caller has checked lengths and that every value is finite.
 // Read next: dispatch.h, table.cpp.
-#ifndef QUANTD_KERNELS_H_
-#define QUANTD_KERNELS_H_
+#ifndef QUANTD_MATH_KERNELS_H_
+#define QUANTD_MATH_KERNELS_H_
 
 #include "math/formats.h"
 

@@ -1,6 +1,6 @@
 // Stopwatches: seconds since construction.
-#ifndef QUANTD_STOPWATCH_H_
-#define QUANTD_STOPWATCH_H_
+#ifndef QUANTD_SYSTEM_STOPWATCH_H_
+#define QUANTD_SYSTEM_STOPWATCH_H_
 
 #include <chrono>
 

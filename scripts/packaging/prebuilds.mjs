@@ -1,6 +1,6 @@
 // @ts-check
 // Builds the kernels of a package: with GCC for Linux, and with zig for Windows and macOS.
-import { findPtxCompiler } from '../../kernels/gpu/modules.mjs';
+import { CLANG_ADVICE, findPtxCompiler } from '../../kernels/gpu/modules.mjs';
 import { architectureOf } from '../../kernels/toolchain.mjs';
 import { provide } from '../debian-packages.mjs';
 import { thisPlatform } from '../native-parts.mjs';
@@ -22,7 +22,11 @@ export const usesZig = (platform) =>
 export function buildPtx(platforms, into) {
   if (platforms.every((platform) => macPlatforms.includes(platform))) return;
   const hasClang = findPtxCompiler(process.env) !== undefined;
-  if (!hasClang && !provide(['clang++-22'], ['clang-22'])) process.exit(3);
+  if (!hasClang && !provide(['clang++-22'], ['clang-22'])) {
+    // Whoever builds for this machine alone may have no card. Other people's packages must be whole.
+    if (platforms.some((platform) => platform !== thisPlatform)) process.exit(3);
+    return console.log(`this package will use no graphics card; to change that, ${CLANG_ADVICE}`);
+  }
   runOrExit(process.execPath, ['kernels/build.mjs', '--only-ptx', `--into=${into}/build`]);
 }
 

@@ -3,8 +3,8 @@
 //   tuned-layer.h (order, memory, threads) ──▶ BackwardKernels ──▶ backward-ops.cpp
 //
 // As in forward.h, kernels are single-threaded, check nothing and allocate nothing.
-#ifndef QUANTD_BACKWARD_BACKWARD_H_
-#define QUANTD_BACKWARD_BACKWARD_H_
+#ifndef QUANTD_CPU_BACKWARD_BACKWARD_H_
+#define QUANTD_CPU_BACKWARD_BACKWARD_H_
 
 #include "math/forward/forward.h"
 

@@ -1,6 +1,6 @@
 // Keeps memory from one layer to the next: fresh pages would cost more than the simple operations.
-#ifndef QUANTD_BACKWARD_BUFFERS_H_
-#define QUANTD_BACKWARD_BUFFERS_H_
+#ifndef QUANTD_CPU_BACKWARD_BUFFERS_H_
+#define QUANTD_CPU_BACKWARD_BUFFERS_H_
 
 #include <string.h>
 

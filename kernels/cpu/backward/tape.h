@@ -3,8 +3,8 @@
 // Steps overwrite registers. So a step gets new memory for what it writes, and the old version stays.
 // A register has one gradient, that of its current version: the adjoint of a step takes the gradient
 // of its output away, which leaves zeros, and then adds to the gradients of its inputs.
-#ifndef QUANTD_BACKWARD_TAPE_H_
-#define QUANTD_BACKWARD_TAPE_H_
+#ifndef QUANTD_CPU_BACKWARD_TAPE_H_
+#define QUANTD_CPU_BACKWARD_TAPE_H_
 
 #include "cpu/backward/tuned-layer.h"
 #include "cpu/executor/micro-batch.h"

@@ -1,8 +1,8 @@
 // The adjoints of the steps that work on each token alone. DET-1.md §19.
 //
 // Part of tuned-layer.cpp, split out for length.
-#ifndef QUANTD_BACKWARD_TOKEN_ADJOINTS_H_
-#define QUANTD_BACKWARD_TOKEN_ADJOINTS_H_
+#ifndef QUANTD_CPU_BACKWARD_TOKEN_ADJOINTS_H_
+#define QUANTD_CPU_BACKWARD_TOKEN_ADJOINTS_H_
 
 #include "cpu/backward/tape.h"
 

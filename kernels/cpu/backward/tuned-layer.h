@@ -4,8 +4,8 @@
 //   gradients of the state after the layer ──▶ the adjoints, last step first ──▶ those before it
 //
 // DET-1.md §19. A backward pass repeats the forward pass, so a caller keeps only the layer's input.
-#ifndef QUANTD_BACKWARD_TUNED_LAYER_H_
-#define QUANTD_BACKWARD_TUNED_LAYER_H_
+#ifndef QUANTD_CPU_BACKWARD_TUNED_LAYER_H_
+#define QUANTD_CPU_BACKWARD_TUNED_LAYER_H_
 
 #include "cpu/backward/backward.h"
 #include "cpu/backward/buffers.h"

@@ -1,8 +1,8 @@
 // Compares the logits of two models without storing either. DET-1.md, "Comparison".
 //
 //   two registers × two output matrices ──▶ blocks of logits ──▶ kCompareNumbers a token
-#ifndef QUANTD_EXECUTOR_COMPARE_LOGITS_H_
-#define QUANTD_EXECUTOR_COMPARE_LOGITS_H_
+#ifndef QUANTD_CPU_EXECUTOR_COMPARE_LOGITS_H_
+#define QUANTD_CPU_EXECUTOR_COMPARE_LOGITS_H_
 
 #include "cpu/executor/micro-batch.h"
 

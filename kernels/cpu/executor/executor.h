@@ -5,8 +5,8 @@
 // Order, memory and threads are here; arithmetic is in the kernels (forward.h). A micro-batch's
 // memory is all provided by the caller; nothing that grows with the micro-batch is allocated. Read
 // next: micro-batch.h, which the parts share, then executor.cpp, linear.h, moe.h.
-#ifndef QUANTD_EXECUTOR_EXECUTOR_H_
-#define QUANTD_EXECUTOR_EXECUTOR_H_
+#ifndef QUANTD_CPU_EXECUTOR_EXECUTOR_H_
+#define QUANTD_CPU_EXECUTOR_EXECUTOR_H_
 
 #include <vector>
 

@@ -4,8 +4,8 @@
 //
 // Each entry gets its chunks in their order, so that neither micro-batches nor threads change a
 // bit.
-#ifndef QUANTD_EXECUTOR_GRAM_H_
-#define QUANTD_EXECUTOR_GRAM_H_
+#ifndef QUANTD_CPU_EXECUTOR_GRAM_H_
+#define QUANTD_CPU_EXECUTOR_GRAM_H_
 
 #include <span>
 

@@ -4,8 +4,8 @@
 //
 // A work item is some rows of the weight times some spans of tokens: the rows stay in the L2 cache of
 // the thread, the panels in a cache that threads share.
-#ifndef QUANTD_EXECUTOR_LINEAR_H_
-#define QUANTD_EXECUTOR_LINEAR_H_
+#ifndef QUANTD_CPU_EXECUTOR_LINEAR_H_
+#define QUANTD_CPU_EXECUTOR_LINEAR_H_
 
 #include "cpu/executor/micro-batch.h"
 

@@ -1,8 +1,8 @@
 // State shared by the parts of the executor while a layer runs over one micro-batch.
 //
 // A part of executor.h, in a file of its own because several sources include it.
-#ifndef QUANTD_EXECUTOR_MICRO_BATCH_H_
-#define QUANTD_EXECUTOR_MICRO_BATCH_H_
+#ifndef QUANTD_CPU_EXECUTOR_MICRO_BATCH_H_
+#define QUANTD_CPU_EXECUTOR_MICRO_BATCH_H_
 
 #include "cpu/executor/executor.h"
 

@@ -5,8 +5,8 @@
 // A batch is as many whole (expert, chunk) pairs as its memory holds: many experts where each has
 // few tokens, so that there are work items for every thread, or part of one. Each of its phases is
 // one loop of the team. Batches come in ascending order of experts, and so do a token's sums.
-#ifndef QUANTD_EXECUTOR_MOE_H_
-#define QUANTD_EXECUTOR_MOE_H_
+#ifndef QUANTD_CPU_EXECUTOR_MOE_H_
+#define QUANTD_CPU_EXECUTOR_MOE_H_
 
 #include "cpu/executor/gram.h"
 #include "layer/expert-order.h"

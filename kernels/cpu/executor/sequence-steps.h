@@ -1,8 +1,8 @@
 // Runs the convolution and the recurrences, which go along the positions of a chunk. DET-1.md §13.
 //
 // Part of executor.cpp, split out for length.
-#ifndef QUANTD_EXECUTOR_SEQUENCE_STEPS_H_
-#define QUANTD_EXECUTOR_SEQUENCE_STEPS_H_
+#ifndef QUANTD_CPU_EXECUTOR_SEQUENCE_STEPS_H_
+#define QUANTD_CPU_EXECUTOR_SEQUENCE_STEPS_H_
 
 #include <algorithm>
 

@@ -4,8 +4,8 @@
 //
 // The pool of thread-pool.h runs many small tasks side by side; a layer is one task that wants every core,
 // and must leave that pool free for hashing. Read next: executor.cpp.
-#ifndef QUANTD_EXECUTOR_THREAD_TEAM_H_
-#define QUANTD_EXECUTOR_THREAD_TEAM_H_
+#ifndef QUANTD_CPU_EXECUTOR_THREAD_TEAM_H_
+#define QUANTD_CPU_EXECUTOR_THREAD_TEAM_H_
 
 #include <stddef.h>
 #include <stdint.h>

@@ -2,8 +2,8 @@
 // tokens: clipping, routing by scores, residual streams and pooling. DET-1.md §5, §9, §11, §15 and §16.
 //
 // Part of executor.cpp, split out for length.
-#ifndef QUANTD_EXECUTOR_TOKEN_STEPS_H_
-#define QUANTD_EXECUTOR_TOKEN_STEPS_H_
+#ifndef QUANTD_CPU_EXECUTOR_TOKEN_STEPS_H_
+#define QUANTD_CPU_EXECUTOR_TOKEN_STEPS_H_
 
 #include <string.h>
 

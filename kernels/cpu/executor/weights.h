@@ -5,8 +5,8 @@
 // Every weight is read once here, which finds those that are not finite and brings the files into
 // the page cache. The only copies are vectors, and the small matrices that stay in F32. Encoded rows
 // (blocks, FP8, stored-rows.h) are decoded whenever they are multiplied.
-#ifndef QUANTD_EXECUTOR_WEIGHTS_H_
-#define QUANTD_EXECUTOR_WEIGHTS_H_
+#ifndef QUANTD_CPU_EXECUTOR_WEIGHTS_H_
+#define QUANTD_CPU_EXECUTOR_WEIGHTS_H_
 
 #include <algorithm>
 #include <atomic>

@@ -1,6 +1,6 @@
 // Configures the tile registers of AMX.
-#ifndef QUANTD_FORWARD_AMX_TILES_H_
-#define QUANTD_FORWARD_AMX_TILES_H_
+#ifndef QUANTD_CPU_FORWARD_AMX_TILES_H_
+#define QUANTD_CPU_FORWARD_AMX_TILES_H_
 
 #include <immintrin.h>
 #include <stddef.h>

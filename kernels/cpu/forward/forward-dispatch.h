@@ -1,6 +1,6 @@
 // Detects which forward-pass tables this CPU supports, and chooses the one to use.
-#ifndef QUANTD_FORWARD_FORWARD_DISPATCH_H_
-#define QUANTD_FORWARD_FORWARD_DISPATCH_H_
+#ifndef QUANTD_CPU_FORWARD_FORWARD_DISPATCH_H_
+#define QUANTD_CPU_FORWARD_FORWARD_DISPATCH_H_
 
 #include <vector>
 

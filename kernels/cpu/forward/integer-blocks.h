@@ -4,8 +4,8 @@
 //
 // Lanes never interact, so their number changes no bit. Part of integer-matmul.cpp, split out for
 // length.
-#ifndef QUANTD_FORWARD_INTEGER_BLOCKS_H_
-#define QUANTD_FORWARD_INTEGER_BLOCKS_H_
+#ifndef QUANTD_CPU_FORWARD_INTEGER_BLOCKS_H_
+#define QUANTD_CPU_FORWARD_INTEGER_BLOCKS_H_
 
 #include "cpu/forward/integer-steps.h"
 #include "cpu/forward/matmul-tile.h"

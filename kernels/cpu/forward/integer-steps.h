@@ -5,8 +5,8 @@
 // A word is 32 bits: four columns in I8, otherwise two. A lane is a row of the weight, and a token's
 // word is broadcast, or on Arm read from a lane. Every step gives the exact sum, so the choice changes
 // no bit.
-#ifndef QUANTD_FORWARD_INTEGER_STEPS_H_
-#define QUANTD_FORWARD_INTEGER_STEPS_H_
+#ifndef QUANTD_CPU_FORWARD_INTEGER_STEPS_H_
+#define QUANTD_CPU_FORWARD_INTEGER_STEPS_H_
 
 #include "math/simd/lanes.h"
 #if defined(__AMX_INT8__)

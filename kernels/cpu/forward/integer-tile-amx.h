@@ -2,8 +2,8 @@
 // tokens by 16 rows over 64 columns of bytes.
 //
 // A 16-bit number is 256 times a signed byte plus an unsigned one, so it takes four products.
-#ifndef QUANTD_FORWARD_INTEGER_TILE_AMX_H_
-#define QUANTD_FORWARD_INTEGER_TILE_AMX_H_
+#ifndef QUANTD_CPU_FORWARD_INTEGER_TILE_AMX_H_
+#define QUANTD_CPU_FORWARD_INTEGER_TILE_AMX_H_
 
 #include "cpu/forward/integer-blocks.h"
 

@@ -1,7 +1,7 @@
 // The inner loop of the I8 matmul with Arm's smmla, which multiplies two tokens by two rows over
 // eight columns. I16 takes the loop of integer-tile.h.
-#ifndef QUANTD_FORWARD_INTEGER_TILE_I8MM_H_
-#define QUANTD_FORWARD_INTEGER_TILE_I8MM_H_
+#ifndef QUANTD_CPU_FORWARD_INTEGER_TILE_I8MM_H_
+#define QUANTD_CPU_FORWARD_INTEGER_TILE_I8MM_H_
 
 #include "cpu/forward/integer-tile.h"
 

@@ -1,6 +1,6 @@
 // The inner loop of the integer matmul in vector registers, DET-1.md §18.
-#ifndef QUANTD_FORWARD_INTEGER_TILE_H_
-#define QUANTD_FORWARD_INTEGER_TILE_H_
+#ifndef QUANTD_CPU_FORWARD_INTEGER_TILE_H_
+#define QUANTD_CPU_FORWARD_INTEGER_TILE_H_
 
 #include "cpu/forward/integer-blocks.h"
 

@@ -4,8 +4,8 @@
 //
 // A tile keeps R rows × V vectors of tokens in registers while k ascends. A chain that is split in k
 // resumes from its partial value, so a split changes no bit. A word is one binary32 number.
-#ifndef QUANTD_FORWARD_MATMUL_TILE_H_
-#define QUANTD_FORWARD_MATMUL_TILE_H_
+#ifndef QUANTD_CPU_FORWARD_MATMUL_TILE_H_
+#define QUANTD_CPU_FORWARD_MATMUL_TILE_H_
 
 #include <stddef.h>
 #include <string.h>

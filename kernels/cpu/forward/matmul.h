@@ -5,8 +5,8 @@
 // Tokens are the lanes; a weight is broadcast to all of them in place. Chains are independent, so
 // neither the width of the lanes nor any split changes a bit. Read next: forward.h for what each
 // function promises, matmul-tile.h for the innermost loop.
-#ifndef QUANTD_FORWARD_MATMUL_H_
-#define QUANTD_FORWARD_MATMUL_H_
+#ifndef QUANTD_CPU_FORWARD_MATMUL_H_
+#define QUANTD_CPU_FORWARD_MATMUL_H_
 
 #include "math/forward/forward.h"
 

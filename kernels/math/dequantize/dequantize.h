@@ -5,8 +5,8 @@
 // One rounding per written operation, from left to right, so that what is made of a quantized
 // source does not depend on the machine either. Read next: dequantize.cpp (small blocks),
 // k-quants.cpp (256 elements), i-quants.cpp (points of a grid).
-#ifndef QUANTD_DEQUANTIZE_DEQUANTIZE_H_
-#define QUANTD_DEQUANTIZE_DEQUANTIZE_H_
+#ifndef QUANTD_MATH_DEQUANTIZE_DEQUANTIZE_H_
+#define QUANTD_MATH_DEQUANTIZE_DEQUANTIZE_H_
 
 #include "math/quantize/quantizers.h"
 

@@ -4,8 +4,8 @@
 //
 // Written once over the width, so that every instruction set takes the same steps. Unlike in the
 // quantizers, Fma is one rounding on purpose; it is always written explicitly.
-#ifndef QUANTD_FORWARD_FORWARD_LANES_H_
-#define QUANTD_FORWARD_FORWARD_LANES_H_
+#ifndef QUANTD_MATH_FORWARD_FORWARD_LANES_H_
+#define QUANTD_MATH_FORWARD_FORWARD_LANES_H_
 
 #include <stddef.h>
 

@@ -5,8 +5,8 @@
 // Kernels are single-threaded: the caller has split the work, and no output depends on how. Rows
 // are row-major binary32, one token after another, `stride` numbers apart. Nothing is checked here;
 // nothing allocates. Read next: DET-1.md, whose sections are cited below.
-#ifndef QUANTD_FORWARD_FORWARD_H_
-#define QUANTD_FORWARD_FORWARD_H_
+#ifndef QUANTD_MATH_FORWARD_FORWARD_H_
+#define QUANTD_MATH_FORWARD_FORWARD_H_
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 // The operations, other than matmul, that forward-table.cpp puts into each instruction set's table.
 // forward.h documents each one.
-#ifndef QUANTD_FORWARD_OPS_H_
-#define QUANTD_FORWARD_OPS_H_
+#ifndef QUANTD_MATH_FORWARD_OPS_H_
+#define QUANTD_MATH_FORWARD_OPS_H_
 
 #include "math/forward/forward.h"
 

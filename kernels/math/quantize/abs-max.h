@@ -1,6 +1,6 @@
 // Finds the largest magnitude in a block. Internal linkage for the reason given in rounding.h.
-#ifndef QUANTD_QUANTIZE_ABS_MAX_H_
-#define QUANTD_QUANTIZE_ABS_MAX_H_
+#ifndef QUANTD_MATH_QUANTIZE_ABS_MAX_H_
+#define QUANTD_MATH_QUANTIZE_ABS_MAX_H_
 
 #include "math/simd/rounding.h"
 

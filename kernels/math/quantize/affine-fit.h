@@ -7,8 +7,8 @@
 // sequential; what runs beside it are other lanes and, to fill the pipelines, kSide sub-blocks of
 // each lane. Levels are not kept: the few callers that need them recompute them (AffineLevel). The
 // order of the operations is part of the contract (docs/internals/quantization.md).
-#ifndef QUANTD_QUANTIZE_AFFINE_FIT_H_
-#define QUANTD_QUANTIZE_AFFINE_FIT_H_
+#ifndef QUANTD_MATH_QUANTIZE_AFFINE_FIT_H_
+#define QUANTD_MATH_QUANTIZE_AFFINE_FIT_H_
 
 #include "math/simd/lanes.h"
 

@@ -3,8 +3,8 @@
 //   block-lanes.h, affine-fit.h ──▶ this ──▶ q4_k-q5_k.h, q2_k.h, q4_1-q5_1.h
 //
 // Internal linkage for the reason given in rounding.h.
-#ifndef QUANTD_QUANTIZE_AFFINE_LEVELS_H_
-#define QUANTD_QUANTIZE_AFFINE_LEVELS_H_
+#ifndef QUANTD_MATH_QUANTIZE_AFFINE_LEVELS_H_
+#define QUANTD_MATH_QUANTIZE_AFFINE_LEVELS_H_
 
 #include "math/quantize/affine-fit.h"
 #include "math/quantize/block-lanes.h"

@@ -1,6 +1,6 @@
 // Q2_K, Q4_K, Q5_K, Q4_1, Q5_1: blocks with a scale and a minimum (affine.cpp).
-#ifndef QUANTD_QUANTIZE_AFFINE_H_
-#define QUANTD_QUANTIZE_AFFINE_H_
+#ifndef QUANTD_MATH_QUANTIZE_AFFINE_H_
+#define QUANTD_MATH_QUANTIZE_AFFINE_H_
 
 #include "math/quantize/quantizers.h"
 

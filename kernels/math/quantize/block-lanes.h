@@ -4,8 +4,8 @@
 //
 // A word is an Int<W> whose lanes each hold four consecutive bytes of a block: levels are packed
 // four elements at a time. Internal linkage for the reason given in lanes.h; read that first.
-#ifndef QUANTD_QUANTIZE_BLOCK_LANES_H_
-#define QUANTD_QUANTIZE_BLOCK_LANES_H_
+#ifndef QUANTD_MATH_QUANTIZE_BLOCK_LANES_H_
+#define QUANTD_MATH_QUANTIZE_BLOCK_LANES_H_
 
 #include "math/simd/lanes.h"
 

@@ -1,6 +1,6 @@
 // F32, F16, BF16: unquantized elements (f32-f16-bf16.cpp).
-#ifndef QUANTD_QUANTIZE_F32_F16_BF16_H_
-#define QUANTD_QUANTIZE_F32_F16_BF16_H_
+#ifndef QUANTD_MATH_QUANTIZE_F32_F16_BF16_H_
+#define QUANTD_MATH_QUANTIZE_F32_F16_BF16_H_
 
 #include "math/quantize/quantizers.h"
 

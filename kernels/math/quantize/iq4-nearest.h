@@ -7,8 +7,8 @@
 // so a comparison with the midpoint says the same (tested with every float).
 //
 // Internal linkage for the reason given in lanes.h. Read next: iq4.cpp.
-#ifndef QUANTD_QUANTIZE_IQ4_NEAREST_H_
-#define QUANTD_QUANTIZE_IQ4_NEAREST_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ4_NEAREST_H_
+#define QUANTD_MATH_QUANTIZE_IQ4_NEAREST_H_
 
 #include "math/simd/lanes.h"
 

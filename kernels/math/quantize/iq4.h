@@ -1,6 +1,6 @@
 // IQ4_NL, IQ4_XS (iq4.cpp).
-#ifndef QUANTD_QUANTIZE_IQ4_H_
-#define QUANTD_QUANTIZE_IQ4_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ4_H_
+#define QUANTD_MATH_QUANTIZE_IQ4_H_
 
 #include "math/quantize/quantizers.h"
 

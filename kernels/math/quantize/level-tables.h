@@ -1,7 +1,7 @@
 // IQ4_NL, IQ4_XS, MXFP4, NVFP4: the values that their levels stand for. Facts of the GGUF format
 // (docs/internals/quantization.md).
-#ifndef QUANTD_QUANTIZE_LEVEL_TABLES_H_
-#define QUANTD_QUANTIZE_LEVEL_TABLES_H_
+#ifndef QUANTD_MATH_QUANTIZE_LEVEL_TABLES_H_
+#define QUANTD_MATH_QUANTIZE_LEVEL_TABLES_H_
 
 #include <stdint.h>
 

@@ -5,8 +5,8 @@
 // Two users: the scales and minima of a super-block are coded with it (affine.cpp), and the
 // magnitudes of the codebook types. The order of the operations is part of the contract
 // (docs/internals/quantization.md); lanes never interact (lanes.h).
-#ifndef QUANTD_QUANTIZE_NONNEGATIVE_FIT_H_
-#define QUANTD_QUANTIZE_NONNEGATIVE_FIT_H_
+#ifndef QUANTD_MATH_QUANTIZE_NONNEGATIVE_FIT_H_
+#define QUANTD_MATH_QUANTIZE_NONNEGATIVE_FIT_H_
 
 #include "math/simd/lanes.h"
 

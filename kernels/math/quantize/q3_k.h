@@ -1,6 +1,6 @@
 // Q3_K (q3_k.cpp).
-#ifndef QUANTD_QUANTIZE_Q3_K_H_
-#define QUANTD_QUANTIZE_Q3_K_H_
+#ifndef QUANTD_MATH_QUANTIZE_Q3_K_H_
+#define QUANTD_MATH_QUANTIZE_Q3_K_H_
 
 #include "math/quantize/quantizers.h"
 

@@ -3,8 +3,8 @@
 //   rows ──▶ QuantizeAffineBlocks ──▶ blocks   (read next: affine-fit.h)
 //
 // The layout is drawn in docs/internals/quantization.md.
-#ifndef QUANTD_QUANTIZE_Q4_1_Q5_1_H_
-#define QUANTD_QUANTIZE_Q4_1_Q5_1_H_
+#ifndef QUANTD_MATH_QUANTIZE_Q4_1_Q5_1_H_
+#define QUANTD_MATH_QUANTIZE_Q4_1_Q5_1_H_
 
 #include "math/quantize/affine-levels.h"
 

@@ -3,8 +3,8 @@
 //   W super-blocks in lanes ──▶ SixBitType<N>::Make ──▶ their blocks   (read next: affine-fit.h)
 //
 // The layout is drawn in docs/internals/quantization.md.
-#ifndef QUANTD_QUANTIZE_Q4_K_Q5_K_H_
-#define QUANTD_QUANTIZE_Q4_K_Q5_K_H_
+#ifndef QUANTD_MATH_QUANTIZE_Q4_K_Q5_K_H_
+#define QUANTD_MATH_QUANTIZE_Q4_K_Q5_K_H_
 
 #include "math/quantize/affine-levels.h"
 #include "math/quantize/nonnegative-fit.h"

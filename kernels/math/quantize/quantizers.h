@@ -3,8 +3,8 @@
 //
 // Each family has a header of its own, which declares its functions in this namespace by the
 // types below: `QuantizeFunction QuantizeQ4_K;`
-#ifndef QUANTD_QUANTIZE_QUANTIZERS_H_
-#define QUANTD_QUANTIZE_QUANTIZERS_H_
+#ifndef QUANTD_MATH_QUANTIZE_QUANTIZERS_H_
+#define QUANTD_MATH_QUANTIZE_QUANTIZERS_H_
 
 #include "math/kernels.h"
 

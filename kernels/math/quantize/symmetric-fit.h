@@ -3,8 +3,8 @@
 //   x, weights (kCount lanes) ──▶ FitSymmetric ──▶ scale, and the reciprocal that made the levels
 //
 // Internal linkage for the reason given in lanes.h. Read next: q4_0-q5_0-q8_0-q6_k.cpp.
-#ifndef QUANTD_QUANTIZE_SYMMETRIC_FIT_H_
-#define QUANTD_QUANTIZE_SYMMETRIC_FIT_H_
+#ifndef QUANTD_MATH_QUANTIZE_SYMMETRIC_FIT_H_
+#define QUANTD_MATH_QUANTIZE_SYMMETRIC_FIT_H_
 
 #include "math/quantize/block-lanes.h"
 

@@ -3,8 +3,8 @@
 //   block ◀──▶ Fields   one definition for both directions (docs/internals/quantization.md)
 //
 // Part of coordinate-descent.cpp, split out for length.
-#ifndef QUANTD_REFINE_BLOCK_FIELDS_H_
-#define QUANTD_REFINE_BLOCK_FIELDS_H_
+#ifndef QUANTD_MATH_REFINE_BLOCK_FIELDS_H_
+#define QUANTD_MATH_REFINE_BLOCK_FIELDS_H_
 
 #include "math/formats.h"
 

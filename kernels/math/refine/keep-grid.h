@@ -3,8 +3,8 @@
 //   32 weights ──▶ whole multiples, −8 to 7, of one step? ──▶ that step is the scale of their Q4_0 block
 //
 // llama.cpp's scale assumes that the largest weight is −8 steps. docs/internals/refine.md defines the search.
-#ifndef QUANTD_REFINE_KEEP_GRID_H_
-#define QUANTD_REFINE_KEEP_GRID_H_
+#ifndef QUANTD_MATH_REFINE_KEEP_GRID_H_
+#define QUANTD_MATH_REFINE_KEEP_GRID_H_
 
 #include <stddef.h>
 #include <stdint.h>

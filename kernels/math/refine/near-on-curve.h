@@ -2,8 +2,8 @@
 //
 // A polynomial gives the level's index. It is wrong only within 4 % of a step of a midpoint, where
 // both levels are almost equally far. Part of coordinate-descent.cpp, split out for length.
-#ifndef QUANTD_REFINE_NEAR_ON_CURVE_H_
-#define QUANTD_REFINE_NEAR_ON_CURVE_H_
+#ifndef QUANTD_MATH_REFINE_NEAR_ON_CURVE_H_
+#define QUANTD_MATH_REFINE_NEAR_ON_CURVE_H_
 
 #include "math/forward/forward-lanes.h"
 #include "math/quantize/iq4-nearest.h"

@@ -3,8 +3,8 @@
 //   blocks of a row ◀──▶ Fields ◀──▶ one lane of Parts        a weight is d · scale · level + m · minimum
 //
 // Part of coordinate-descent.cpp, split out for length.
-#ifndef QUANTD_REFINE_REFINE_LANES_H_
-#define QUANTD_REFINE_REFINE_LANES_H_
+#ifndef QUANTD_MATH_REFINE_REFINE_LANES_H_
+#define QUANTD_MATH_REFINE_REFINE_LANES_H_
 
 #include "math/kernels.h"
 #include "math/quantize/block-lanes.h"

@@ -2,8 +2,8 @@
 //
 // A step of the descent keeps the levels, so it only finds the local optimum. docs/internals/refine.md
 // defines the search. Part of coordinate-descent.cpp, split out for length.
-#ifndef QUANTD_REFINE_REFIT_H_
-#define QUANTD_REFINE_REFIT_H_
+#ifndef QUANTD_MATH_REFINE_REFIT_H_
+#define QUANTD_MATH_REFINE_REFIT_H_
 
 #include "math/refine/near-on-curve.h"
 #include "math/refine/refine-lanes.h"

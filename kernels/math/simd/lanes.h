@@ -9,8 +9,8 @@
 // Everything has internal linkage: code compiled for AVX-512 must never be what a baseline file
 // links to. Comparisons with NaN are false, and a select takes either side whole, so that branches
 // of the scalar form become masks without a change of meaning.
-#ifndef QUANTD_SIMD_LANES_H_
-#define QUANTD_SIMD_LANES_H_
+#ifndef QUANTD_MATH_SIMD_LANES_H_
+#define QUANTD_MATH_SIMD_LANES_H_
 
 #include <stdint.h>
 #include <string.h>

@@ -3,8 +3,8 @@
 // Everything here has internal linkage: the same function compiled for AVX-512 must never be the
 // one a baseline file links to. No libm, no fused multiply-add, and every out-of-range case is
 // defined, because subnormal rows reach them with finite input.
-#ifndef QUANTD_SIMD_ROUNDING_H_
-#define QUANTD_SIMD_ROUNDING_H_
+#ifndef QUANTD_MATH_SIMD_ROUNDING_H_
+#define QUANTD_MATH_SIMD_ROUNDING_H_
 
 #include <stdint.h>
 #include <string.h>

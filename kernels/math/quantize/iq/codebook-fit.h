@@ -6,8 +6,8 @@
 //
 // A type is a struct of constants, named below as kWhat; lanes are blocks of kElements elements.
 // The order of the float operations is part of the contract (docs/internals/codebooks.md).
-#ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
-#define QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_CODEBOOK_FIT_H_
+#define QUANTD_MATH_QUANTIZE_IQ_CODEBOOK_FIT_H_
 
 #include "math/quantize/block-lanes.h"
 #include "math/quantize/iq/scale-trials.h"

@@ -4,8 +4,8 @@
 //   node kernels/math/quantize/iq/read-grids.mjs > kernels/math/quantize/iq/codebook-grids.h
 // A point is a number, the level of element i at bits 2i (eight elements) or 3i (four elements);
 // its place in the list is the index that a block stores.
-#ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_GRIDS_H_
-#define QUANTD_QUANTIZE_IQ_CODEBOOK_GRIDS_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_CODEBOOK_GRIDS_H_
+#define QUANTD_MATH_QUANTIZE_IQ_CODEBOOK_GRIDS_H_
 
 #include <stdint.h>
 

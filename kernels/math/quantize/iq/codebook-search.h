@@ -7,8 +7,8 @@
 // Here the lanes are candidates, not blocks: each candidate's distance is a sum of its own, in
 // ascending order of the elements, and ties go to the first in the list. An element has few levels,
 // so its term of the sum is computed once for each level and looked up by the candidates.
-#ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_SEARCH_H_
-#define QUANTD_QUANTIZE_IQ_CODEBOOK_SEARCH_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_CODEBOOK_SEARCH_H_
+#define QUANTD_MATH_QUANTIZE_IQ_CODEBOOK_SEARCH_H_
 
 #include <float.h>
 

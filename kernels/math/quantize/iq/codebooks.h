@@ -4,8 +4,8 @@
 //
 // A code is a point as a number: the level of element i at bits 2i (eight elements, levels 0..2) or
 // 3i (four elements, levels 0..7). docs/internals/codebooks.md explains how the lists are built.
-#ifndef QUANTD_QUANTIZE_IQ_CODEBOOKS_H_
-#define QUANTD_QUANTIZE_IQ_CODEBOOKS_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_CODEBOOKS_H_
+#define QUANTD_MATH_QUANTIZE_IQ_CODEBOOKS_H_
 
 #include <stdint.h>
 

@@ -4,8 +4,8 @@
 //
 // Every pair of split points is tried with every way to shift the levels, using prefix sums. The
 // order of the loops breaks ties; lanes are blocks.
-#ifndef QUANTD_QUANTIZE_IQ_IQ1_SPLIT_H_
-#define QUANTD_QUANTIZE_IQ_IQ1_SPLIT_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_IQ1_SPLIT_H_
+#define QUANTD_MATH_QUANTIZE_IQ_IQ1_SPLIT_H_
 
 #include <float.h>
 

@@ -2,8 +2,8 @@
 //
 // Their results are below rows * columns where a super-block has weights so large that no distance
 // is finite. IQ2_XXS, IQ2_XS and IQ1_S are not defined without importance.
-#ifndef QUANTD_QUANTIZE_IQ_QUANTIZERS_H_
-#define QUANTD_QUANTIZE_IQ_QUANTIZERS_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_QUANTIZERS_H_
+#define QUANTD_MATH_QUANTIZE_IQ_QUANTIZERS_H_
 
 #include "math/quantize/quantizers.h"
 

@@ -4,8 +4,8 @@
 //
 // Consecutive scales mostly round a group to the same code, and the same neighbour is mostly the
 // nearest at all of them. So the unit of the search is a range of scales with one code.
-#ifndef QUANTD_QUANTIZE_IQ_SCALE_TRIALS_H_
-#define QUANTD_QUANTIZE_IQ_SCALE_TRIALS_H_
+#ifndef QUANTD_MATH_QUANTIZE_IQ_SCALE_TRIALS_H_
+#define QUANTD_MATH_QUANTIZE_IQ_SCALE_TRIALS_H_
 
 #include "math/quantize/iq/codebook-search.h"
 
