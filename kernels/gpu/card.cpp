@@ -111,6 +111,10 @@ std::string Card::Hash(const std::string& name) {
 }
 
 size_t Card::LoadAll(const std::vector<Kernel>& kernels) {
+  // The stacks of a new kernel may need more than the gigabyte that is free.
+  if (!std::ranges::all_of(kernels, [&](const Kernel& kernel) { return device_.HasLoaded(kernel); })) {
+    memory_.FreeAll();
+  }
   for (const Kernel& kernel : kernels) device_.Load(kernel);
   return memory_.FindBudget();
 }

@@ -23,12 +23,17 @@ size_t Memory::FindBudget() {
   size_t available = device_.AvailableBytes();
   // Another program has grown into what should stay free.
   while (available == 0 && device_.IsFine() && EvictOne()) available = device_.AvailableBytes();
-  if (available == 0 && workspace_ != nullptr) {
-    device_.Free(std::exchange(workspace_, nullptr));
-    workspace_bytes_ = 0;
+  if (available == 0) {
+    FreeAll();
     available = device_.AvailableBytes();
   }
   return budget_ = HeldBytes() + available;
+}
+
+void Memory::FreeAll() {
+  while (EvictOne()) continue;
+  if (workspace_ != nullptr) device_.Free(std::exchange(workspace_, nullptr));
+  workspace_bytes_ = 0;
 }
 
 // Passes go round and round through the layers, so the part that was used last is needed latest. The very

@@ -34,6 +34,7 @@ class Memory {
 
   // What a call may use, as other programs leave it now.
   size_t FindBudget();
+  void FreeAll();
   // Leaves space for `weight_bytes` of parts if it can. Null, and a failure, if the memory is short.
   uint8_t* ProvideWorkspace(size_t bytes, size_t weight_bytes);
   // Null if it is not on the card.

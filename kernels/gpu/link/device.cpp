@@ -19,6 +19,8 @@ constexpr uint32_t kLongItemThreads = 64;
 
 uint64_t AddressOf(const void* memory) { return reinterpret_cast<uintptr_t>(memory); }
 
+std::string NamesOf(const Kernel& kernel) { return std::string(kernel.module) + '\0' + kernel.name; }
+
 }  // namespace
 
 template <typename Condition>
@@ -60,7 +62,7 @@ uint64_t Device::Ask(const Command& command, int patiences) {
 }
 
 uint32_t Device::Load(const Kernel& kernel) {
-  const std::string names = std::string(kernel.module) + '\0' + kernel.name;
+  const std::string names = NamesOf(kernel);
   const auto [known, is_new] = kernels_.try_emplace(names);
   if (is_new) {
     Command command = {Action::kLoad};
@@ -69,6 +71,8 @@ uint32_t Device::Load(const Kernel& kernel) {
   }
   return known->second;
 }
+
+bool Device::HasLoaded(const Kernel& kernel) const { return kernels_.contains(NamesOf(kernel)); }
 
 size_t Device::AvailableBytes() { return Ask({Action::kFreeMemory}); }
 

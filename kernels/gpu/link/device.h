@@ -42,6 +42,7 @@ class Device {
 
   // Loading a kernel can take memory, so callers do it before they ask how much is available.
   uint32_t Load(const Kernel& kernel);
+  bool HasLoaded(const Kernel& kernel) const;
   size_t AvailableBytes();
   uint8_t* Allocate(size_t bytes);  // Null if the memory is short.
   void Free(void* memory);
