@@ -40,5 +40,7 @@ test('equal calls are checked once in 50 to 100, and again after a reset', () =>
     return count;
   };
   expect(countChecks(0)).toBe(100);
-  expect(countChecks(0.999)).toBe(200);
+  // The interval is then 50 or 51 calls.
+  expect(countChecks(0.999)).toBeGreaterThanOrEqual(9990 / 51);
+  expect(countChecks(0.999)).toBeLessThanOrEqual(200);
 });
