@@ -7,6 +7,7 @@
 import type { Command } from 'commander';
 import { MODEL_PLACEHOLDER, type Publishing } from '../../proto/requests/publishing.ts';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
+import { dataDirectory } from '../client/daemon.ts';
 import { DEFAULT_TEXT } from '../options/calibration-options.ts';
 import { givenFile, list } from '../options/option-values.ts';
 import { publishingOf, withPublishOptions } from '../options/publish-options.ts';
@@ -40,6 +41,7 @@ export function addReleaseCommand(program: Command): void {
   withMoreSources(withQueueOptions(release)).action((first, more, options) => {
     const sources = sourcesOf(first, more, options, command);
     const publish = checkPublishing(publishingOf(options), sources.length, command);
+    if (command.getOptionValueSource('out') === 'default') checkDefaultOut(options.data, command);
     const requests = sources.map((source) => ({
       ...releaseRequest(source, options, command),
       // The folder's own repository may have outputs, even if the source is local.
@@ -49,6 +51,12 @@ export function addReleaseCommand(program: Command): void {
     }));
     return submit({ ...options, sources }, requests, options.dryRun && showPlan);
   });
+}
+
+/** The Docker image starts in its data directory, which `docker run --rm` deletes. */
+function checkDefaultOut(data: string | undefined, command: Usage): void {
+  if (`${resolve('.')}/`.startsWith(`${dataDirectory(data)}/`))
+    command.error("error: the release would be inside quantd's data directory; add --out DIR");
 }
 
 function checkPublishing(

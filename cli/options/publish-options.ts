@@ -1,7 +1,8 @@
 /** The options of the commands that read a release from a hub, or upload one. */
 
-import { type Command, Option, type OptionValues } from 'commander';
+import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { HUB_PREFIX, parseHubName } from '../../proto/hub-name.ts';
+import { commitMessage } from '../../proto/requests/publish-request.ts';
 import type { Publishing } from '../../proto/requests/publishing.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { resolve } from '../system/paths.ts';
@@ -9,7 +10,13 @@ import type { None, OptionsOf } from './shared-options.ts';
 import { type HubOptions, hubOf, sourceOf } from './source-options.ts';
 
 export function messageOption() {
-  return new Option('-m, --message <text>', "the commit's message (default: what has changed)");
+  return new Option(
+    '-m, --message <text>',
+    "the commit's message (default: what has changed)",
+  ).argParser((text) => {
+    if (commitMessage.safeParse(text).success) return text;
+    throw new InvalidArgumentError('It must be one short line.');
+  });
 }
 
 export function deleteUploadedOption() {

@@ -30,7 +30,7 @@ export function separateNames(
     const isShared = models.indexOf(model) !== models.lastIndexOf(model);
     const name = isShared ? nameWithStep(request, model) : undefined;
     const other = sources.get(name ?? model);
-    if (other !== undefined && other !== request.source && !request.overwrite) {
+    if (other !== undefined && other !== request.source) {
       throw new FaultError(commandFaults.badUsage, {
         why: `${pathText(other)} and ${pathText(request.source)} are both called ${name ?? model}`,
         hint: 'give each its own command, with --name or another --out',

@@ -8,7 +8,7 @@
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { loadIdentity } from '../../daemon/adapters/disk/cluster-store.ts';
 import { cryptography } from '../../daemon/adapters/disk/cryptography.ts';
 import { CONTRACT } from '../../daemon/core/ids/unit-id.ts';
@@ -205,6 +205,14 @@ test('rejects guest options on a member invite', async () => {
     '--agree',
     'org/name',
   ]);
+  expect([code, stderr]).toEqual([2, expect.stringContaining('QD-8503')]);
+});
+
+test('a machine that has agreed to one model does not join as a member later', async () => {
+  const own = await makeScratch('agreed');
+  onTestFinished(own.remove);
+  await mustRunQuantd(['limits', '--agree', 'org/name'], { data: own.path });
+  const { code, stderr } = await runQuantd(['join', nas.token], { data: own.path });
   expect([code, stderr]).toEqual([2, expect.stringContaining('QD-8503')]);
 });
 

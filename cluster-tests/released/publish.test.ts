@@ -71,7 +71,7 @@ test.each(readdirSync(fixtures))('a release of %s', async (version) => {
 
   files.delete(PUBLISHED_FILE);
   hub.serve(memoryRepository(Object.fromEntries(files), { name, access: 'private' }));
-  await publish(current, name, '--prune');
+  await publish(current, name, '--prune', '--overwrite');
   const expected = readdirSync(current).filter((file) => file !== '.quantd');
   expect([...files.keys()].sort()).toEqual([PUBLISHED_FILE, ...expected].sort());
 });

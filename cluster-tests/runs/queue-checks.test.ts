@@ -64,7 +64,9 @@ test("a trainer's checkpoints are named after base and step, and a retrained one
 test('two different models with the same name are refused before either is queued', async () => {
   cpSync(at('one'), at('other/one'), { recursive: true });
   const args = ['quantize', at('one'), at('other/one'), '--type', 'Q8_0', '--out', at('clash')];
-  const run = await runQuantd(args, { data: at('data') });
-  expect(run).toMatchObject({ code: 2, stderr: expect.stringContaining('are both called one') });
+  for (const options of [[], ['--overwrite']]) {
+    const run = await runQuantd([...args, ...options], { data: at('data') });
+    expect(run).toMatchObject({ code: 2, stderr: expect.stringContaining('are both called one') });
+  }
   expect(existsSync(at('clash'))).toBe(false);
 });

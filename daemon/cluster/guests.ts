@@ -162,9 +162,7 @@ export class Guests {
   /** A machine that is not in a cluster yet checks them when it joins one. */
   checkLimits(change: LimitOptions): void {
     const { membership } = this.#parts;
-    const isForGuests = GUEST_NAMES.some(
-      (name) => String(change[name] ?? DEFAULT_VALUE) !== DEFAULT_VALUE,
-    );
+    const isForGuests = hasGuestLimits(change);
     const isMember = membership.roleOf(membership.self) !== undefined;
     if (isForGuests && isMember && !membership.isGuest) throw new FaultError(guestFaults.noGuest);
     if (membership.isGuest && change.autoUpgrade === 'on') throw noUpgrades();
@@ -175,9 +173,14 @@ export class Guests {
   /** A user who agrees only to some models must not become a member that helps with all. */
   checkRole(isGuest: boolean): void {
     if (this.#wantsUpgrades && isGuest) throw noUpgrades();
-    if (this.#hasGuestOptions && !isGuest) throw new FaultError(guestFaults.noGuest);
+    const isForGuests =
+      this.#hasGuestOptions || hasGuestLimits(this.#parts.limits.store.stored.options);
+    if (isForGuests && !isGuest) throw new FaultError(guestFaults.noGuest);
   }
 }
+
+const hasGuestLimits = (options: LimitOptions): boolean =>
+  GUEST_NAMES.some((name) => String(options[name] ?? DEFAULT_VALUE) !== DEFAULT_VALUE);
 
 /** For an invite: those that reveal nothing about the private network, unless no other leads here. */
 export function addressesForGuests(

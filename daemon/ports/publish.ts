@@ -70,6 +70,8 @@ export interface SentFile {
   readonly hasEarlierForm?: true;
   /** Set if the tensors are only in the repository, and get this header there. */
   readonly newHeader?: Uint8Array;
+  /** Set if the file is on this disk. */
+  readonly isUnchanged?: ReleaseFile['isUnchanged'];
   /** Fills `into` from `offset`; a fault if the file ends early. */
   read(offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
 }

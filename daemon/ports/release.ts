@@ -49,5 +49,7 @@ export interface ReleaseFile {
   read(offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** As `OutputFile.hash`. */
   readonly hash: OutputFile['hash'];
+  /** Of a local file: whether its name still leads to the file that was opened, and nobody has written to it. */
+  readonly isUnchanged?: (() => Promise<boolean>) | undefined;
   close(): Promise<void>;
 }

@@ -13,7 +13,8 @@ import { RECORD_VERSION, type RunRecord } from './run-record.ts';
 const storedRequest = z.looseObject({
   kind: z.string(),
   sizes: z.array(z.looseObject({})).optional(),
-  calibration: z.looseObject({}).optional(),
+  // `update` and `reproduce` have the paths of texts here.
+  calibration: z.union([z.array(z.string()), z.looseObject({})]).optional(),
 });
 
 const storedRecord = z.looseObject({
@@ -55,7 +56,8 @@ function upgradeRequest({
   return {
     ...request,
     ...(sizes && { sizes: sizes.map(({ method: _, ...size }) => size) }),
-    ...(calibration && { calibration: upgradeCalibration(calibration) }),
+    ...(calibration &&
+      !Array.isArray(calibration) && { calibration: upgradeCalibration(calibration) }),
   };
 }
 

@@ -7,7 +7,7 @@
  * file of this machine.
  */
 
-import { constants, type Dirent } from 'node:fs';
+import { type BigIntStats, constants, type Dirent } from 'node:fs';
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -105,8 +105,14 @@ async function openInside(
   // A link that has replaced the file meanwhile is not followed.
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   const handle = await faultsOf(file, () => open(path, flags));
+  const opened = versionOf(await handle.stat({ bigint: true }));
   return {
     bytes: found.bytes,
+    isUnchanged: () =>
+      stat(join(root, file), { bigint: true }).then(
+        (now) => versionOf(now) === opened,
+        () => false,
+      ),
     read: (offset, into, signal) =>
       faultsOf(file, async () => {
         const byte = offset + (await fill(handle, offset, into, signal));
@@ -121,6 +127,9 @@ async function openInside(
     close: () => handle.close(),
   };
 }
+
+const versionOf = ({ ino, size, mtimeNs, ctimeNs }: BigIntStats): string =>
+  [ino, size, mtimeNs, ctimeNs].join();
 
 /** Turns the system's errors for a file into faults; everything else passes unchanged. */
 async function faultsOf<Result>(file: string, action: () => Promise<Result>): Promise<Result> {

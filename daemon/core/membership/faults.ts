@@ -231,7 +231,7 @@ export const guestFaults = {
     code: 'QD-8503',
     exit: exitCodes.usage,
     what: 'guest options were given, but this is not a guest invite or membership',
-    hint: 'ask for an invite from quantd invite --role guest; a worker helps with every model, and uses your hub token',
+    hint: 'ask for an invite from quantd invite --role guest; to help with every model and with your hub token, run quantd limits --agree default --credit default --daily-download default',
   },
   isMember: {
     code: 'QD-8504',

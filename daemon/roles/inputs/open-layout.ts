@@ -17,6 +17,7 @@ import { recipeFaults } from '../../core/recipe/faults.ts';
 import { type Layout, outputLike } from '../../core/recipe/like.ts';
 import type { Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
+import { type Origin, repositoryOf } from '../shared/source-origin.ts';
 import { type DescribedSource, type DescribePorts, describeSource } from './describe-source.ts';
 import { listGgufFolder, openGguf } from './open-gguf.ts';
 
@@ -53,12 +54,15 @@ export async function describeHeaders(
   request: QuantizeRequest | ReleaseRequest,
   ports: LayoutPorts,
   signal: AbortSignal,
-): Promise<DescribedSource> {
+): Promise<DescribedSource & { readonly origin: Origin }> {
   const { source: place, hub, base } = request;
   const planned: QuantizeRequest = { ...request, kind: 'quantize', dryRun: true };
   return await withHeaders(
     await ports.openSource(place, { hub, base, signal, dryRun: true }),
-    (source) => describeSource(source, planned, { ...ports, skipsWeights: true }, signal),
+    async (source) => ({
+      ...(await describeSource(source, planned, { ...ports, skipsWeights: true }, signal)),
+      origin: repositoryOf(source.merged?.adapter ?? source),
+    }),
   );
 }
 

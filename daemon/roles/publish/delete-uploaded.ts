@@ -3,34 +3,53 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { bytesText } from '../../../proto/sizes.ts';
-import type { OutputDirectory, PublishedState } from '../../ports/index.ts';
+import type { OutputDirectory, PublishedState, SentFile } from '../../ports/index.ts';
 import type { HubPorts } from '../release/hub-release.ts';
 
-export interface DeletePorts extends Pick<HubPorts, 'openFolder' | 'openRelease'> {
+export interface DeletePorts extends Pick<HubPorts, 'openFolder'> {
   readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
 }
 
-/** Deletes only outputs whose SHA-256 the hub has confirmed. The imatrix and the documents stay. */
+interface Uploaded {
+  readonly path: string;
+  readonly lock: PureLock;
+  readonly files: readonly SentFile[];
+}
+
+/**
+ * Deletes only outputs whose SHA-256 the hub has confirmed, and that are still the files that were hashed. The imatrix
+ * and the documents stay.
+ */
 export async function deleteUploaded(
-  path: string,
-  { outputs }: PureLock,
+  { path, lock, files }: Uploaded,
   received: PublishedState,
   ports: DeletePorts,
   report: Report,
 ): Promise<void> {
-  const here = new Set((await (await ports.openRelease(path)).list()).map(({ file }) => file));
-  const uploaded = outputs.filter(
-    ({ file, sha256 }) => here.has(file) && received.files.get(file)?.sha256 === sha256,
+  const outputs = new Set(lock.outputs.map(({ file }) => file));
+  const uploaded = files.filter(
+    ({ file, sha256, isUnchanged }) =>
+      outputs.has(file) && isUnchanged !== undefined && received.files.get(file)?.sha256 === sha256,
   );
   if (uploaded.length === 0) return;
+  let deletedBytes = 0;
   // The lock keeps out a run that would read or extend these files.
   const directory = await ports.openOutputs(path);
   try {
-    for (const { file } of uploaded) await ports.openFolder(path).remove(file);
+    for (const { file, bytes, isUnchanged } of uploaded) {
+      if (await isUnchanged?.()) {
+        await ports.openFolder(path).remove(file);
+        deletedBytes += bytes;
+      } else {
+        report({
+          type: 'notice',
+          text: `${file} has changed since its upload, so it was not deleted`,
+        });
+      }
+    }
   } finally {
     await directory.close();
   }
-  const bytes = uploaded.reduce((sum, output) => sum + output.bytes, 0);
-  const text = `deleted ${bytesText(bytes)} of uploaded outputs from this disk`;
-  report({ type: 'notice', text });
+  const text = `deleted ${bytesText(deletedBytes)} of uploaded outputs from this disk`;
+  if (deletedBytes > 0) report({ type: 'notice', text });
 }

@@ -20,6 +20,7 @@ import { readGguf } from '../inputs/inspect.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding } from '../release/release-documents.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import type { PlannedFile } from './plan-commit.ts';
 import { readSmall } from './sent-files.ts';
 
 /** @throws FaultError privateText, unless it is a dry run */
@@ -65,23 +66,26 @@ function hidingCommand(path: string): string {
     : `quantd retouch ${word} --set quantize.imatrix.dataset=str:private`;
 }
 
-/** The names are signed, so only the release's maker can remove them. */
-export async function reportHostNames(
-  files: readonly SentFile[],
+/**
+ * For a public repository. The names are signed, so only the release's maker can remove them.
+ * @param published the digest of the lockfile that the repository has
+ * @throws FaultError hostNames
+ */
+export async function checkHostNames(
+  files: readonly PlannedFile[],
   release: LockFile | undefined,
-  report: Report,
+  published: string | undefined,
 ): Promise<void> {
-  if (release === undefined) return;
-  const warn = (subject: string, lockFile: LockFile, option: string): void => {
+  const earlier = (release?.lock.earlier ?? []).map(({ quantd }) => earlierLockPath(quantd));
+  for (const sent of files.filter(({ file }) => [LOCK_FILE, ...earlier].includes(file))) {
+    if (sent.state === 'same' || sent.sha256 === published) continue;
+    const lockFile = readLock(await readSmall(sent, LOCK_BYTES_MAX));
     const names = listHostNames(lockFile);
-    if (names.length === 0) return;
-    const text = `${subject} the machines ${names.join(', ')}; to number them instead, repeat the quantd release command${option && ` with${option}`}`;
-    report({ type: 'notice', text });
-  };
-  warn(`${LOCK_FILE} and REPRODUCE.md name`, release, overwriteOption(release.lock));
-  const earlierPaths = (release.lock.earlier ?? []).map(({ quantd }) => earlierLockPath(quantd));
-  for (const sent of files.filter(({ file }) => earlierPaths.includes(file)))
-    warn(`${sent.file} names`, readLock(await readSmall(sent, LOCK_BYTES_MAX)), ' --overwrite');
+    if (names.length === 0) continue;
+    const option = sent.file === LOCK_FILE ? overwriteOption(lockFile.lock) : ' --overwrite';
+    const hint = `to number them instead, repeat the quantd release command${option && ` with${option}`}`;
+    throw new FaultError(publishFaults.hostNames, { file: sent.file, why: names.join(', '), hint });
+  }
 }
 
 function listHostNames({ run }: LockFile): string[] {

@@ -66,9 +66,36 @@ describe('visibility', () => {
       expect(await faultOf(other)).toMatch(/QD-6310/);
       expect(await faultOf({ ...other, confirmed: false, dryRun: true })).toMatch(/QD-6310/);
       expect(writes()).toEqual([]);
-      expect(only(await run(), 'published').private).toBe(isPrivate);
+      expect(only(await run({ public: !isPrivate }), 'published').private).toBe(isPrivate);
     },
   );
+
+  test('a public repository takes a private model only with --public, and then its later releases', async () => {
+    const source = serve('org/m', 'private');
+    put({}, releaseOf(files, { source }));
+    commitByOthers({}, false);
+    expect(await faultOf()).toMatch(/QD-6318/);
+    expect(writes()).toEqual([]);
+    await run({ public: true });
+    const changed = { ...files, 'tiny-Q8_0.gguf': Buffer.from('new') };
+    put({}, releaseOf(changed, { source }));
+    expect(await faultOf()).toBe('no fault');
+    put({}, releaseOf(files, { source: serve('org/other', 'private') }));
+    expect(await faultOf({ overwrite: true })).toMatch(/QD-6318/);
+  });
+
+  test('a repository that was deleted comes back in private', async () => {
+    put({}, releaseOf(files, { source: open() }));
+    await run({ private: true });
+    hub.uploads.repositories.delete(REPOSITORY);
+    hub.rule({
+      at: 'hub',
+      path: `${REPOSITORY}/revision/`,
+      trouble: { kind: 'status', status: 404 },
+    });
+    await run();
+    expect(hub.uploads.repositories.get(REPOSITORY)?.private).toBe(true);
+  });
 
   test('is checked after the hub has created the repository', async () => {
     put();
@@ -143,11 +170,12 @@ describe("the repository's files", () => {
     expect(received()['.gitattributes']).toEqual(files['.gitattributes']);
   });
 
-  test('a release that was uploaded without a record can be updated', async () => {
+  test('a release that the folder does not continue is replaced only with --overwrite', async () => {
     commitByOthers({ ...releaseOf(files), 'stray.txt': 'x' });
     const changed = { ...fewer, 'tiny-Q8_0.gguf': Buffer.from('new'), empty: Buffer.from('full') };
     put({ 'README.md': `${CARD}\nmore\n` }, releaseOf(changed));
-    const plan = only(await run({ prune: true }), 'publish');
+    expect(await faultOf({ prune: true })).toMatch(/QD-6906/);
+    const plan = only(await run({ prune: true, overwrite: true }), 'publish');
     expect([plan.stale?.files, plan.foreign]).toEqual([['tiny-Q4_K_M.gguf'], ['stray.txt']]);
     expect(String(received()['tiny-Q8_0.gguf'])).toBe('new');
   });

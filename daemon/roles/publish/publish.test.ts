@@ -11,6 +11,7 @@ import { TOKEN } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import {
   big,
   CARD,
+  commitByOthers,
   type EventOf,
   faultOf,
   files,
@@ -224,30 +225,29 @@ describe('host names', () => {
     return lock;
   }
 
-  async function listNotices(): Promise<string[]> {
-    const events = await run({ confirmed: false, dryRun: true });
-    return events.flatMap((event) => (event.type === 'notice' ? [event.text] : []));
-  }
-
-  test.each([
-    [['local', 'machine 2'], []],
-    [['local', 'tower'], [expect.stringContaining('name the machines tower;')]],
-  ])('are reported if the machines %j of a stored release have them', async (names, notices) => {
+  test('keep a release out of a public repository, unless that has its lockfile already', async () => {
     const release = releaseOf(files);
-    put({ 'quantd.lock.json': JSON.stringify(lockOf(release, names)) }, release);
-    expect(await listNotices()).toEqual(notices);
+    const named = (...names: string[]) => ({
+      'quantd.lock.json': JSON.stringify(lockOf(release, names)),
+    });
+    put(named('local', 'machine 2'), release);
+    expect(await faultOf({ public: true, confirmed: false, dryRun: true })).toBe('no fault');
+    put(named('local', 'tower'), release);
+    expect(await faultOf({ public: true })).toMatch(/QD-6319.*tower/);
+    expect(writes()).toEqual([]);
+    expect(await faultOf({ confirmed: false, dryRun: true })).toBe('no fault');
+    commitByOthers(named('local', 'tower'), false);
+    expect(await faultOf()).toBe('no fault');
   });
 
-  test('are reported in the lockfile of an earlier version that an update has kept', async () => {
+  test('are also found in the lockfile of an earlier version that an update has kept', async () => {
     const earlierFile = 'earlier/quantd-0.9.0.lock.json';
     const earlier = JSON.stringify(lockOf(releaseOf(files), ['local', 'tower']));
     const release = releaseOf({ ...files, [earlierFile]: Buffer.from(earlier) });
     const updated = lockOf(release, ['local']);
     updated.lock.earlier = [{ quantd: '0.9.0', outputs: ['tiny-Q8_0.gguf'] }];
     put({ 'quantd.lock.json': JSON.stringify(updated) }, release);
-    expect(await listNotices()).toEqual([
-      expect.stringContaining(`${earlierFile} names the machines tower;`),
-    ]);
+    expect(await faultOf({ public: true })).toMatch(/QD-6319.*earlier.*tower/);
   });
 });
 

@@ -34,12 +34,12 @@ import { missingOf } from '../release/remote-outputs.ts';
 import { pruneHeaders } from '../release/stored-headers.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { checkRepository, checkVisibility, sourcesOf } from './check-repository.ts';
 import { type DeletePorts, deleteUploaded } from './delete-uploaded.ts';
 import { type GatherContext, type Gathered, gatherFiles } from './gather-files.ts';
 import { ATTRIBUTES_FILE, type CommitPlan, type PlannedFile, planCommit } from './plan-commit.ts';
-import { checkTexts, reportHostNames } from './private-details.ts';
+import { checkHostNames, checkTexts } from './private-details.ts';
 import { readSmall } from './sent-files.ts';
-import { checkVisibility, hasPublicSources } from './visibility.ts';
 
 export interface PublishPorts extends HubPorts, DeletePorts {
   /** @throws Error with the problem of the text */
@@ -56,6 +56,8 @@ export interface Settled {
   readonly dropped?: 'deleted' | 'kept';
   /** Files that were edited on the hub, and that the folder has taken over. */
   readonly adopted?: readonly string[];
+  /** The lockfile that the repository had before the work, if the user has agreed to replace it. */
+  readonly replaces?: string | undefined;
 }
 
 // A line for each file of the largest repositories.
@@ -131,10 +133,7 @@ class Publication {
     const folder = await this.#ports.openRelease(this.#request.folder);
     const release = await this.#gather(folder);
     const [existing, isReachable] = [this.#hub?.state, this.#isReachable];
-    if (existing !== undefined) checkVisibility(repository, this.#request, existing);
-    const isPrivate = existing
-      ? existing.isPrivate === true
-      : await this.#createsPrivate(release, isReachable);
+    const isPrivate = await this.#checkRepository(folder, release);
     const prunes = (file: string): boolean => prune || this.#isDeleted(file);
     const plan = await planCommit(release.files, existing, { target, sha256, prunes, signal });
     const card = await this.#checkCard(release, isReachable);
@@ -153,7 +152,7 @@ class Publication {
     refuseFaulty(CARD_FILE, card);
     this.#refuseLosses(release, plan);
     await checkTexts(release.files, release.lock, this.#request, this.#report);
-    await reportHostNames(release.files, release.lock, this.#report);
+    if (!isPrivate) await checkHostNames(plan.files, release.lock, this.#hub?.lockDigest);
     await this.#checkRemoteOutputs(release, plan);
     if (confirmed) {
       const parent = existing ?? (await this.#create(isPrivate));
@@ -221,10 +220,18 @@ class Publication {
     }
   }
 
-  async #createsPrivate({ lock }: Gathered, isReachable: boolean): Promise<boolean> {
-    if (this.#request.private) return true;
-    if (this.#request.public === true) return false;
-    return !isReachable || !(await hasPublicSources(lock?.lock, this.#target, this.#signal));
+  /** @returns whether the repository is private, or is to be */
+  async #checkRepository({ path }: ReleaseFolder, { lock, files }: Gathered): Promise<boolean> {
+    const [request, hub] = [this.#request, this.#hub];
+    if (!this.#isReachable) return request.public !== true;
+    const wanted = {
+      ...request,
+      lockDigest: files.find(({ file }) => file === LOCK_FILE)?.sha256,
+      sources: lock && sourcesOf(lock.lock),
+      replaces: request.overwrite ? hub?.lockDigest : request.replaces,
+    };
+    const record = await readRepositoryRecord(path, this.#ports);
+    return await checkRepository(this.#target, { record, hub, wanted }, this.#signal);
   }
 
   /** If the hub checks cards, it decides, and what our own check finds is only a warning. */
@@ -255,7 +262,7 @@ class Publication {
     await this.#target.create(isPrivate);
     const created = await this.#listVisible();
     const asked = { ...this.#request, private: isPrivate };
-    checkVisibility(this.#target.repository, asked, { isPrivate: created.isPrivate ?? isPrivate });
+    checkVisibility(this.#target.repository, asked, created.isPrivate ?? isPrivate);
     return created;
   }
 
@@ -297,7 +304,7 @@ class Publication {
       await (this.#request.deleteUploaded ? record() : asFinding([], record));
       await asFinding([], () => pruneHeaders(path, [], this.#ports));
       if (this.#request.deleteUploaded)
-        await deleteUploaded(path, lock.lock, received, this.#ports, this.#report);
+        await deleteUploaded({ path, lock: lock.lock, files }, received, this.#ports, this.#report);
     }
     this.#report({
       type: 'published',

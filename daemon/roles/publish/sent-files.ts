@@ -56,7 +56,7 @@ export async function hashedFile(
       );
     }
   };
-  return { file, bytes, sha256: hex(whole), read };
+  return { file, bytes, sha256: hex(whole), read, isUnchanged: opened.isUnchanged };
 }
 
 function* piecesOf(bytes: number): Generator<{ bytes: number }> {

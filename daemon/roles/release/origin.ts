@@ -3,17 +3,8 @@
 import type { LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import type { Source } from '../../ports/index.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { PrivateTextPorts } from './private-texts.ts';
-
-export type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
-
-/** The repository and commit of the source; none for local files, or for a folder, which a lockfile cannot name. */
-export function repositoryOf({ remote }: Source): Origin {
-  if (remote === undefined || remote.folder !== undefined) return {};
-  return { repository: remote.repository, commit: remote.commit };
-}
 
 const COMMIT_SUFFIX = /@[0-9a-f]{40,64}$/;
 

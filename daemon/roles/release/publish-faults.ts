@@ -105,4 +105,16 @@ export const publishFaults = {
     what: 'the folder has not been published yet, so it needs a repository',
     hint: 'add --repo org/name',
   },
+  privateSource: {
+    code: 'QD-6318',
+    exit: exitCodes.usage,
+    what: 'the repository is public, but the model is local, private or gated',
+    hint: 'add --public if everybody may have it, or choose a private repository',
+  },
+  hostNames: {
+    code: 'QD-6319',
+    exit: exitCodes.input,
+    what: 'the lockfile names the machines that have made the release, and the repository is public',
+    hint: 'to number them instead, repeat the quantd release command',
+  },
 } as const satisfies Record<string, FaultKind>;

@@ -7,8 +7,8 @@ import type { CardParts } from '../../core/release/card/card-text.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import type { Identity } from '../../ports/index.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import type { Origin } from '../shared/source-origin.ts';
 import type { HubPorts } from './hub-release.ts';
-import type { Origin } from './origin.ts';
 import type { readGiven } from './rebuilders.ts';
 
 export interface ReleasePorts

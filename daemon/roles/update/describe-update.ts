@@ -6,7 +6,7 @@ import { listChangedKeys } from '../../core/plan/header-changes.ts';
 import { parseLayout } from '../../core/release/update/new-header.ts';
 import type { Source } from '../../ports/index.ts';
 import type { CarryCheck, Work } from '../release/carry/plan-carrying.ts';
-import { repositoryOf } from '../release/origin.ts';
+import { repositoryOf } from '../shared/source-origin.ts';
 import type { Base } from './open-base.ts';
 
 export function describeUpdate(

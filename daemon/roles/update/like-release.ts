@@ -7,7 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
 import { HUB_PREFIX, parseHubName } from '../../../proto/hub-name.ts';
-import type { RunRequest } from '../../../proto/requests/requests.ts';
+import type { HubAccess, RunRequest } from '../../../proto/requests/requests.ts';
 import type { Model } from '../../core/models/family.ts';
 import { recipeFaults } from '../../core/recipe/faults.ts';
 import { rowsOf } from '../../core/release/card/card-rows.ts';
@@ -30,6 +30,22 @@ function checkSameKind(lock: PureLock, { tensors, shape }: Model, file: string):
   throw new FaultError(recipeFaults.otherModel, { file, why });
 }
 
+/** Neither a local path nor a private repository is anybody else's business. */
+async function nameOrigin(
+  place: string,
+  { options, model }: PureLock,
+  hub: HubAccess | undefined,
+  ports: ReleasePorts,
+  signal: AbortSignal,
+): Promise<string> {
+  const name = place.startsWith(HUB_PREFIX) ? parseHubName(place) : undefined;
+  if (name === undefined) return options.layoutsFrom ?? `${model.name}-GGUF`;
+  const { repository, revision = '' } = name;
+  const target = ports.openPublishTarget(repository, hub ?? {});
+  if (!(await target.isPublic(repository, revision, signal))) return 'a private release';
+  return options.layoutsFrom ?? repository;
+}
+
 /**
  * Leaves a request alone whose `--like` names a GGUF.
  * @throws FaultError otherModel
@@ -44,20 +60,18 @@ export async function withLikeRelease(
   const folder = await asFinding([], () => openPlace(path, request.hub, ports, signal));
   const isRelease = folder !== undefined && (folder.named ?? LOCK_FILE) === LOCK_FILE;
   const lock = isRelease ? (await readExistingLock(folder))?.lock : undefined;
-  if (lock === undefined) return request;
+  if (folder === undefined || lock === undefined) return request;
   checkSameKind(lock, (await describeHeaders(request, ports, signal)).model, given);
   const entries = listRemaining(lock, []);
   const added = listEntries(request).filter(({ name }) =>
     entries.every((one) => one.name !== name),
   );
   const { options } = lock;
-  // A local path is nobody else's business.
-  const origin = path.startsWith(HUB_PREFIX) ? parseHubName(path)?.repository : undefined;
   return {
     ...withEntries(request, [...entries, ...added]),
     like: undefined,
     best: undefined,
-    layoutsFrom: options.layoutsFrom ?? origin ?? `${lock.model.name}-GGUF`,
+    layoutsFrom: await nameOrigin(folder.path, lock, request.hub, ports, signal),
     tensorTypes: [...request.tensorTypes, ...options.tensorTypes],
     outputTensorType: request.outputTensorType ?? options.outputTensorType,
     tokenEmbeddingType: request.tokenEmbeddingType ?? options.tokenEmbeddingType,

@@ -11,9 +11,8 @@ import { MODEL_PLACEHOLDER, type Publishing } from '../../../proto/requests/publ
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Entry } from '../../core/release/update/change-types.ts';
-import { updateFaults } from '../../core/release/update/faults.ts';
 import { describeHeaders } from '../inputs/open-layout.ts';
-import { checkVisibility } from '../publish/visibility.ts';
+import { checkRepository } from '../publish/check-repository.ts';
 import {
   openHubRelease,
   readRepositoryRecord,
@@ -22,6 +21,7 @@ import {
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding, readWhole } from '../release/release-documents.ts';
 import { releaseDestination } from '../runs/output-paths.ts';
+import type { Origin } from '../shared/source-origin.ts';
 import { addBatches } from './update.ts';
 import { type UpdatePorts, upload, withOneEnd } from './upload.ts';
 
@@ -42,43 +42,50 @@ export async function makeAndPublish(
 ): Promise<void> {
   const { publish: wanted, ...request } = asked;
   if (wanted === undefined) return void (await make(request, report, false));
-  const { name } = await describeHeaders(request, ports, drain);
+  const { name, origin } = await describeHeaders(request, ports, drain);
   const { outDir } = releaseDestination(request.out, name);
   const repository = wanted.repository?.replaceAll(MODEL_PLACEHOLDER, name) ?? '';
   const publishing = { ...wanted, repository };
-  await checkRepository(request, outDir, publishing, ports, drain);
+  const replaces = await checkEarly(request, { outDir, origin, publishing }, ports, drain);
   await withOneEnd(report, ports.clock, async (tell) => {
     const postponed = await make(request, tell, publishing.deleteUploaded === true);
     if (request.dryRun) return;
     const isLast = postponed.length === 0;
-    await upload({ outDir, publishing, hub: request.hub, isLast }, ports, tell, drain);
+    await upload({ outDir, publishing, hub: request.hub, isLast, replaces }, ports, tell, drain);
     await addBatches({ ...request, publish: publishing }, outDir, postponed, ports, tell, drain);
   });
 }
 
-/** Finds before hours of work what would stop the upload. @throws FaultError noToken, otherVisibility, published */
-async function checkRepository(
+interface Planned {
+  readonly outDir: string;
+  readonly origin: Origin;
+  readonly publishing: Publishing & { readonly repository: string };
+}
+
+/**
+ * Finds before hours of work what would stop the upload.
+ * @returns the lockfile on the hub that `--overwrite` replaces; one that arrives later is a conflict
+ */
+async function checkEarly(
   { hub: access, overwrite, dryRun }: ReleaseRequest,
-  outDir: string,
-  publishing: Publishing & { readonly repository: string },
+  { outDir, origin, publishing }: Planned,
   ports: UpdatePorts,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<string | undefined> {
   const target = ports.openPublishTarget(publishing.repository, access ?? {});
   if (access?.token === undefined) throw new FaultError(publishFaults.noToken);
   const hub = await openHubRelease(target, ports.sha256, signal);
-  if (hub === undefined) return;
-  const { repository: file } = target;
-  checkVisibility(file, publishing, hub.state);
-  if (hub.lockDigest === undefined) return;
+  if (hub === undefined) return undefined;
   const local = await asFinding([], () => ports.openRelease(outDir));
   const own = local && (await readWhole(local, LOCK_FILE, LOCK_BYTES_MAX, []));
-  const record = await readRepositoryRecord(outDir, ports);
-  if (own !== undefined && hex(ports.sha256(own)) === hub.lockDigest) {
-    // A crash may have come between the commit and its record.
-    if (!dryRun) await writeRepositoryRecord(outDir, target, hub.lockDigest, ports);
-  } else if (!overwrite && (own === undefined || record?.lock !== hub.lockDigest)) {
-    const hint = updateFaults.published.hint.replace('ORG/NAME', file);
-    throw new FaultError(updateFaults.published, { file, hint });
-  }
+  const lockDigest = own && hex(ports.sha256(own));
+  // A folder without its lockfile would make a release that lacks the published types.
+  const record = own && (await readRepositoryRecord(outDir, ports));
+  const replaces = overwrite ? hub.lockDigest : undefined;
+  const wanted = { ...publishing, lockDigest, sources: { source: origin }, replaces };
+  await checkRepository(target, { record, hub, wanted }, signal);
+  // A crash may have come between the commit and its record.
+  if (!dryRun && lockDigest !== undefined && lockDigest === hub.lockDigest)
+    await writeRepositoryRecord(outDir, target, lockDigest, ports);
+  return replaces;
 }

@@ -4,13 +4,13 @@ import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { Publishing } from '../../../proto/requests/publishing.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Clock } from '../../ports/index.ts';
-import { type PublishPorts, publish } from '../publish/publish.ts';
+import { type PublishPorts, publish, type Settled } from '../publish/publish.ts';
 import type { ReleasePorts } from '../release/release-ports.ts';
 import { doneEvent } from '../shared/progress.ts';
 
 export type UpdatePorts = ReleasePorts & PublishPorts;
 
-interface Uploading {
+interface Uploading extends Pick<Settled, 'replaces'> {
   readonly outDir: string;
   readonly publishing: Publishing;
   readonly hub: HubAccess | undefined;
@@ -20,7 +20,7 @@ interface Uploading {
 }
 
 export async function upload(
-  { outDir, publishing, hub, isLast, adopted }: Uploading,
+  { outDir, publishing, hub, isLast, adopted, replaces }: Uploading,
   ports: UpdatePorts,
   report: Report,
   drain: AbortSignal,
@@ -40,7 +40,11 @@ export async function upload(
     for (const { key = 'it', text, hint } of event.type === 'publish' ? event.card : [])
       report({ type: 'notice', text: `in the card, ${key} ${text}${hint ? `; ${hint}` : ''}` });
   };
-  await publish(request, ports, tell, drain, { dropped: isLast ? 'deleted' : 'kept', adopted });
+  await publish(request, ports, tell, drain, {
+    dropped: isLast ? 'deleted' : 'kept',
+    adopted,
+    replaces,
+  });
 }
 
 /** Reports one `done` for all batches, after the last upload. */

@@ -22,7 +22,7 @@ export const updateFaults = {
     code: 'QD-6905',
     exit: exitCodes.usage,
     what: 'the folder and the repository have different releases, and neither follows from the other',
-    hint: 'to go on from the repository, run quantd update ORG/NAME with another --out; to go on from the folder, run quantd publish FOLDER',
+    hint: 'to go on from the repository, run quantd update ORG/NAME with another --out; to go on from the folder, run quantd publish FOLDER --overwrite',
   },
   published: {
     code: 'QD-6906',
