@@ -64,7 +64,7 @@ test('the source of a finished run is a cache, not a problem', async () => {
   expect(stdout).not.toContain('left-overs');
 });
 
-test('on a healthy machine, prints six lines and changes nothing', async () => {
+test('on a healthy machine, prints seven lines and changes nothing', async () => {
   const [patient, hub] = await withHub();
   await withOllama(patient);
   hub.rule({ at: 'hub', path: 'whoami', trouble: { kind: 'text', text: '{}' } });
@@ -75,6 +75,7 @@ test('on a healthy machine, prints six lines and changes nothing', async () => {
   const { code, stdout } = await patient.type(line);
   const lines = [
     /machine .*self-test passed/,
+    /gpu .*(no card is used|self-test passed)/,
     /disk .* free/,
     /cluster .*alone/,
     /hub .*accepts the token/,

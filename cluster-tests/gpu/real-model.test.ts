@@ -25,7 +25,7 @@ describe.skipIf(isWithoutEmulator(TITLE) || (await isWithoutRealModel(TITLE)))(T
     async () => {
       const scratch = await makeScratch('gpu');
       onTestFinished(scratch.remove);
-      const environment = withEmulatedCard({ memory: MEMORY_BYTES });
+      const environment = withEmulatedCard({ memory: MEMORY_BYTES }, { patienceMs: timeoutMs });
       const makeBest = async (gpu: string) => {
         const out = join(scratch.path, gpu);
         const short = ['--ctx', '128', '--chunks', '2', '--score-chunks', '1'];

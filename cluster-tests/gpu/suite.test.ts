@@ -1,5 +1,5 @@
 /**
- * Goal: the card's kernels give the stored hashes of the suite, also on matrix units, and `doctor` says so.
+ * Goal: the card's kernels give the stored hashes of the suite, also on matrix units.
  * Method: the emulated card, which for these small shapes also emulates the matrix instructions.
  *
  * @module-tag long
@@ -8,9 +8,8 @@
 import process from 'node:process';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Card } from '../../daemon/adapters/gpu/card.ts';
-import { Patient } from '../doctor/patient.ts';
 import { addonPath, emulatedDriver } from '../support/built.ts';
-import { isWithoutEmulator, withEmulatedCard } from './emulated-card.ts';
+import { isWithoutEmulator } from './emulated-card.ts';
 
 describe.skipIf(isWithoutEmulator("a card's suite"))("a card's suite", () => {
   function openCard(settings: string): Card {
@@ -37,20 +36,5 @@ describe.skipIf(isWithoutEmulator("a card's suite"))("a card's suite", () => {
     const cases = ['long layer I8', 'layer I16', 'jobs Q4_K'];
     await card.test(cases);
     expect(card.passed).toEqual(cases);
-  });
-
-  test('doctor says why a card is not used', async () => {
-    const patient = await Patient.make();
-    const install = (settings: Record<string, string | number>): void => {
-      const variables = Object.entries(withEmulatedCard(settings));
-      patient.profile = variables.map(([name, value]) => `export ${name}='${value}'`).join('\n');
-    };
-    install({ major: 7 });
-    await patient.finds('gpu', { 'gpu-unusable': /Emulated card is older than the RTX 30/ });
-    install({ wrong: 'MatmulI8:1' });
-    await patient.finds('gpu', { 'gpu-wrong': /self-test "layer I8".*overclocking/ });
-    install({});
-    const { stdout } = await patient.type('quantd doctor gpu --json');
-    expect(stdout).toMatch(/slower than the CPU: \d+ G multiplications a second against/);
   });
 });

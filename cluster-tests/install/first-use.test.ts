@@ -61,8 +61,8 @@ function quantize(home: string, more: object = {}): ReturnType<typeof spawnSync>
 }
 
 test('without a compiler, the error gives the command that installs one', () => {
-  for (const name of ['build', 'toolchain', 'zig', 'self-test']) {
-    copyFileSync(join(root, `kernels/${name}.mjs`), at('program/kernels', `${name}.mjs`));
+  for (const name of ['build', 'toolchain', 'zig', 'self-test', 'gpu/modules', 'gpu/find-driver']) {
+    cpSync(join(root, `kernels/${name}.mjs`), at('program/kernels', `${name}.mjs`));
   }
   const { status, stderr } = quantize('root', { CXX: 'no-compiler' });
   expect(stderr).toMatch(/^error\[QD-5101\].*\n {2}cause: .*no-compiler.*\n {2}hint: .*install/m);
