@@ -210,19 +210,22 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       },
     );
 
-    test('with space for two windows at once, the results and the disk use are as planned', async () => {
-      const home = { ...HOMES.mixture, workerDisks: [1.2, 1.2], ownSpace: 0.58 };
-      const { disk, expectSameResults } = await startHome(home, 'open');
-      const plan = quantize(disk, '--dry-run');
-      await plan.done;
-      const estimate = plan.events.find((event) => event.type === 'estimate');
-      expect(estimate?.strategy?.overlaps).toContain('windows');
-      const run = quantize(disk);
-      expect(await expectSameResults(run)).toBeLessThanOrEqual(1.1);
-      expect(listNotices(run)).toContain('spread over the cluster');
-    });
+    soakTest(
+      'with space for two windows at once, the results and the disk use are as planned',
+      async () => {
+        const home = { ...HOMES.mixture, workerDisks: [1.2, 1.2], ownSpace: 0.58 };
+        const { disk, expectSameResults } = await startHome(home, 'open');
+        const plan = quantize(disk, '--dry-run');
+        await plan.done;
+        const estimate = plan.events.find((event) => event.type === 'estimate');
+        expect(estimate?.strategy?.overlaps).toContain('windows');
+        const run = quantize(disk);
+        expect(await expectSameResults(run)).toBeLessThanOrEqual(1.1);
+        expect(listNotices(run)).toContain('spread over the cluster');
+      },
+    );
 
-    test('a worker that is killed and returns reuses its layers', async () => {
+    soakTest('a worker that is killed and returns reuses its layers', async () => {
       const {
         disk,
         workers: [worker],
@@ -248,22 +251,25 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       expect(listNotices(run)).toContain('w0 cannot store its layers now');
     });
 
-    test('a full disk and a damaged one are reported, and cost no more than a stream', async () => {
-      const home = { ...HOMES.mixture, ownSpace: 0.1 };
-      const { disk, workers, expectSameResults } = await startHome(home, 'open', 0);
-      const [full = '', damaged = ''] = workers.map(({ daemon }) => daemon.data);
-      // The worker has offered its space already.
-      await expect(writeFile(join(full, 'filler'), Buffer.alloc(200 * MIB))).rejects.toThrow(
-        'ENOSPC',
-      );
-      const run = quantize(disk);
-      await run.until(({ type }) => type === 'mix');
-      damageWeights(join(damaged, 'leaves'));
-      // A stream takes two downloads, and the full disk wastes an attempt in each.
-      expect(await expectSameResults(run, 'left out')).toBeLessThanOrEqual(2.25);
-      expect(listNotices(run)).toMatch(/w0 cannot store its layers now.* again/);
-      expect(listNotices(run)).toContain('w1 has lost or damaged weights');
-    });
+    soakTest(
+      'a full disk and a damaged one are reported, and cost no more than a stream',
+      async () => {
+        const home = { ...HOMES.mixture, ownSpace: 0.1 };
+        const { disk, workers, expectSameResults } = await startHome(home, 'open', 0);
+        const [full = '', damaged = ''] = workers.map(({ daemon }) => daemon.data);
+        // The worker has offered its space already.
+        await expect(writeFile(join(full, 'filler'), Buffer.alloc(200 * MIB))).rejects.toThrow(
+          'ENOSPC',
+        );
+        const run = quantize(disk);
+        await run.until(({ type }) => type === 'mix');
+        damageWeights(join(damaged, 'leaves'));
+        // A stream takes two downloads, and the full disk wastes an attempt in each.
+        expect(await expectSameResults(run, 'left out')).toBeLessThanOrEqual(2.25);
+        expect(listNotices(run)).toMatch(/w0 cannot store its layers now.* again/);
+        expect(listNotices(run)).toContain('w1 has lost or damaged weights');
+      },
+    );
 
     soakTest('machines that do not compute still store layers', async () => {
       const { disk, expectSameResults } = await startHome(

@@ -55,8 +55,9 @@ describe.skipIf(isWithoutClang)('the PTX', () => {
   });
 
   test.for(OLDEST_AND_NEWEST)('is assembled for %s', async (card, { skip, onTestFinished }) => {
-    const ptxas = provideProgram('cuda-nvcc-tools=13.3.33', 'bin/ptxas', '--no-deps');
-    if (ptxas === undefined) return skip();
+    const ptxas = provideProgram('cuda-nvcc-tools=13.2.51', 'bin/ptxas', '--no-deps');
+    const why = ptxas === undefined ? 'it cannot be installed' : undefined;
+    if (requireOrSkip('ptxas', why) || ptxas === undefined) return skip();
     const scratch = await makeScratch('ptxas');
     onTestFinished(scratch.remove);
     for (const file of listModules().filter((each) => isSoak || USUAL_MODULES.test(each))) {
