@@ -70,7 +70,7 @@ struct Channel {
   CardInfo card;
   char error[512];
   Command commands[kCommands];
-  alignas(1 << 16) uint8_t staging[kSegments * kSegmentBytes];
+  alignas(4096) uint8_t staging[kSegments * kSegmentBytes];
 };
 
 // One step of polling, after so long a wait. It costs no core while the other side is busy.
