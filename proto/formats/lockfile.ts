@@ -19,7 +19,9 @@ export const SIGNATURE_FILE = 'quantd.lock.json.sig';
  * attestations.ndjson, calibration/MANIFEST.json. Raise it with the first change of a field, new ones
  * included, after a release of quantd: older programs then say that a newer one is needed.
  */
-export const LOCK_SCHEMA = 9;
+export const LOCK_SCHEMA = 10;
+/** The formats since this one have only added optional fields. */
+export const LOCK_SCHEMA_OF_OPTIONS = 9;
 /** More than the tensors of forty outputs of the largest models take. */
 export const LOCK_BYTES_MAX: number = 256 * 1024 * 1024;
 
@@ -158,6 +160,10 @@ const pureLock = z.strictObject({
   mtp: lockedSource.optional(),
   /** SHA-256 over names and digests of the vocabulary's files. */
   tokenizer: sha256.optional(),
+  /** Digests of all that the tensors and the scores were computed from (roles/runs/tensor-inputs.ts). Since format 10. */
+  inputs: z
+    .strictObject({ weights: sha256, calibration: sha256.optional(), score: sha256.optional() })
+    .optional(),
   options: lockedOptions,
   calibration: lockedCalibration.optional(),
   imatrix: digestedFile
@@ -173,7 +179,6 @@ const pureLock = z.strictObject({
   moments: z.array(lockedGram).optional(),
   /** The activations beyond F16 that a probe has found, for which tensors got larger types. */
   probed: probedPeaks.optional(),
-  /** The number of other keys that had reproduced the release, as the card says; absent without any. */
   /** What the card says of the calibration, so that an update can say it again. */
   measured: cardMeasurements.optional(),
   /** The outputs whose tensors other versions have made. The signed lockfile of each is among `files`. */

@@ -12,6 +12,7 @@ import {
   LOCK_BYTES_MAX,
   LOCK_FILE,
   LOCK_SCHEMA,
+  LOCK_SCHEMA_OF_OPTIONS,
   type LockedOutput,
   type LockFile,
   lockFile,
@@ -42,7 +43,7 @@ export function readLock(bytes: Uint8Array): LockFile {
     const why = `quantd ${head.quantd} wrote it, in format ${head.schema}; this one reads formats up to ${LOCK_SCHEMA}`;
     throw new FaultError(releaseFaults.newerLock, { file: LOCK_FILE, why });
   }
-  const isEarlier = head !== undefined && head.schema < LOCK_SCHEMA;
+  const isEarlier = head !== undefined && head.schema < LOCK_SCHEMA_OF_OPTIONS;
   const lock = isEarlier
     ? upgradeLockFile(checked(value, earlierLockFile, badLock))
     : checked(value, lockFile, badLock);

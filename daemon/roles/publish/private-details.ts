@@ -7,7 +7,7 @@ import {
   earlierLockPath,
   LOCK_BYTES_MAX,
   LOCK_FILE,
-  LOCK_SCHEMA,
+  LOCK_SCHEMA_OF_OPTIONS,
   type LockFile,
 } from '../../../proto/formats/lockfile.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
@@ -46,7 +46,7 @@ export async function checkTexts(
 
 /** Earlier versions calibrated in another way, so repeating their release makes its files again. */
 function overwriteOption({ schema, calibration }: LockFile['lock']): string {
-  return schema !== LOCK_SCHEMA && calibration !== undefined ? ' --overwrite' : '';
+  return schema < LOCK_SCHEMA_OF_OPTIONS && calibration !== undefined ? ' --overwrite' : '';
 }
 
 /** The first GGUF here that names a text; those on other machines name the same as the matrix. */

@@ -4,7 +4,7 @@ import { FaultError } from '../../../../proto/fault.ts';
 import {
   earlierLockPath,
   LOCK_FILE,
-  LOCK_SCHEMA,
+  LOCK_SCHEMA_OF_OPTIONS,
   type PureLock,
   SIGNATURE_FILE,
 } from '../../../../proto/formats/lockfile.ts';
@@ -25,7 +25,7 @@ export async function keepMeasurement(
   const { calibration, imatrix, moments } = lock;
   const files = calibration ? [...calibration.texts.map(({ file }) => file), MANIFEST_FILE] : [];
   for (const file of files) await keepFile(lock, file, folder);
-  if (lock.schema === LOCK_SCHEMA)
+  if (lock.schema >= LOCK_SCHEMA_OF_OPTIONS)
     return { calibration, imatrix, moments, measured: lock.measured };
   const { section = '' } = splitCard(new TextDecoder().decode(await folder.raw.read(CARD_FILE)));
   return { calibration, imatrix, moments, measured: readCardMeasurements(section) };
