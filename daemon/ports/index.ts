@@ -50,7 +50,15 @@ export type {
   PeekedOutput,
   PieceDigests,
 } from './outputs.ts';
-export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
+export type {
+  PublishedFile,
+  PublishedState,
+  PublishTarget,
+  SendOptions,
+  SentFile,
+  StageOptions,
+  StoredFile,
+} from './publish.ts';
 export type {
   AdapterChange,
   MergedParts,

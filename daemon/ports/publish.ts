@@ -17,26 +17,35 @@ export interface PublishTarget {
   checkCard(head: string, signal: AbortSignal): Promise<CardFinding[] | undefined>;
   /** Whether the repository lists a file with these bytes. */
   isSame(listed: PublishedFile, sent: SentFile, signal: AbortSignal): Promise<boolean>;
+  /** The SHA-256s of those files that the hub's storage has already, in a commit or not. */
+  findStored(files: readonly StoredFile[], signal: AbortSignal): Promise<Set<string>>;
+  /** Sends large files to the hub's storage without a commit. A later `send` does not read them, if they have a `machine`. */
+  stage(files: readonly SentFile[], options: StageOptions): Promise<void>;
   /**
    * Sends the files and makes one commit of them; nothing is visible before. Files that the
    * hub's storage has already are not sent again, nor are the parts that an interrupted call has sent.
    */
   send(
     files: readonly SentFile[],
-    options: {
-      readonly title: string;
-      /** The hub refuses the commit if the branch has moved on from this one. */
-      readonly parent: string;
-      /** Files that the same commit deletes. */
-      readonly deleted: readonly string[];
-      /** Called with the bytes that were sent since the last call; negative if sending restarts. */
-      readonly onBytes: (bytes: number) => void;
-      /** The same for bytes that the storage has already. */
-      readonly onSkipped: (bytes: number) => void;
-      readonly notify: (text: string) => void;
-      readonly signal: AbortSignal;
-    },
+    options: SendOptions,
   ): Promise<{ readonly commit: string; readonly url: string }>;
+}
+
+export interface StageOptions {
+  /** Called with the bytes that were sent since the last call; negative if sending restarts. */
+  readonly onBytes: (bytes: number) => void;
+  /** The same for bytes that the storage has already. */
+  readonly onSkipped: (bytes: number) => void;
+  readonly notify: (text: string) => void;
+  readonly signal: AbortSignal;
+}
+
+export interface SendOptions extends StageOptions {
+  readonly title: string;
+  /** The hub refuses the commit if the branch has moved on from this one. */
+  readonly parent: string;
+  /** Files that the same commit deletes. */
+  readonly deleted: readonly string[];
 }
 
 export interface PublishedState {
@@ -59,11 +68,14 @@ export interface PublishedFile {
   readonly blob?: string;
 }
 
-export interface SentFile {
+export interface StoredFile {
   /** The path inside the folder. */
   readonly file: string;
   readonly bytes: number;
   readonly sha256: string;
+}
+
+export interface SentFile extends StoredFile {
   /** The machine that has the file, if it is another: then it is read once, and hashed on the way. */
   readonly machine?: string;
   /** Set if the repository has the same tensors under this name, so that only the changed chunks need to be sent. */

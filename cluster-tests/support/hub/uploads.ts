@@ -186,12 +186,8 @@ function commit(name: string): Answer {
       .map((line) => JSON.parse(line) as CommitLine);
     if (header?.value.parentCommit !== hub.commitOf(name))
       return send(response, 412, 'A commit has happened since.');
-    for (const { key, value } of lines) {
-      if (key === 'deletedFile' && made.files.delete(value.path)) continue;
-      const content = contentOf(key, value, hub.uploads);
-      if (content === undefined) return send(response, 400, `no ${key} of that name`);
-      made.files.set(value.path, content);
-    }
+    const lacking = applyLines(lines, made.files, hub.uploads);
+    if (lacking !== undefined) return send(response, 400, `no ${lacking.key} of that name`);
     const repository = memoryRepository(Object.fromEntries(made.files), {
       name,
       access: made.private ? 'private' : 'open',
@@ -203,6 +199,24 @@ function commit(name: string): Answer {
       commitUrl: `${hub.url}/${name}/commit/${repository.commit}`,
     });
   };
+}
+
+/** Changes nothing if a line names something that the hub lacks, and returns that line. */
+function applyLines(
+  lines: readonly CommitLine[],
+  files: Map<string, Uint8Array>,
+  uploads: Uploads,
+): CommitLine | undefined {
+  const lacking = lines.find(({ key, value }) =>
+    key === 'deletedFile' ? !files.has(value.path) : contentOf(key, value, uploads) === undefined,
+  );
+  if (lacking !== undefined) return lacking;
+  for (const { key, value } of lines) {
+    const content = contentOf(key, value, uploads);
+    if (content === undefined) files.delete(value.path);
+    else files.set(value.path, content);
+  }
+  return undefined;
 }
 
 function contentOf(

@@ -12,7 +12,15 @@ import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { sizeText } from '../../../proto/sizes.ts';
-import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
+import type {
+  PublishedFile,
+  PublishedState,
+  PublishTarget,
+  SendOptions,
+  SentFile,
+  StageOptions,
+  StoredFile,
+} from '../../ports/index.ts';
 import { openDurableFolders } from '../disk/durable-files.ts';
 import { blobName } from '../disk/source/blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -26,12 +34,12 @@ import { describeRevision, openPublished } from './open-repository.ts';
 import { checkCard } from './upload/card-check.ts';
 import { findLargeFiles, makeCommit } from './upload/commit.ts';
 import { DiskBlob } from './upload/disk-blob.ts';
+import { findStored } from './upload/lfs-batch.ts';
 import { HubReleaseFile } from './upload/published-file.ts';
 import { Uplink } from './upload/uplink.ts';
 import { UploadRecords } from './upload/upload-records.ts';
 import { uploadChangedChunks } from './upload/xet-upload.ts';
 
-type SendOptions = Parameters<PublishTarget['send']>[1];
 type OpenTransport = (repository: string) => HubTransport;
 
 // The library only checks that there is a token; the transport adds the real one, or none.
@@ -137,26 +145,48 @@ export class HubTarget implements PublishTarget {
     return (await blobName(sent.bytes, content.stream(), listed.blob)) === listed.blob;
   }
 
-  async send(
-    files: readonly SentFile[],
-    { title, parent, deleted, onBytes, onSkipped, notify, signal }: SendOptions,
-  ): Promise<{ commit: string; url: string }> {
-    const [transport, records] = [this.#transport, this.#records];
-    transport.waitOut(new Outage(notify, signal, 'upload'));
-    try {
-      const large = await findLargeFiles(transport, files, signal);
-      const whole: SentFile[] = [];
-      for (const file of large) {
-        const context = { transport, parent, onBytes, onSkipped, signal };
-        const isSent =
-          file.hasEarlierForm && (await this.#asked(() => uploadChangedChunks(file, context)));
-        if (!isSent) whole.push(file);
-      }
-      const uplink = new Uplink(transport, onBytes);
-      await uploadFiles(whole, { transport, uplink, records, onSkipped, notify, signal });
-      const made = await makeCommit(transport, { title, parent, files, large, deleted }, signal);
+  findStored(files: readonly StoredFile[], signal: AbortSignal): Promise<Set<string>> {
+    return findStored(this.#transport, files, signal);
+  }
+
+  stage(files: readonly SentFile[], options: StageOptions): Promise<void> {
+    return this.#upload(files, options, () => this.#store(files, 'main', options));
+  }
+
+  send(files: readonly SentFile[], options: SendOptions): Promise<{ commit: string; url: string }> {
+    const { title, parent, deleted, onBytes, signal } = options;
+    return this.#upload(files, options, async () => {
+      const large = await findLargeFiles(this.#transport, files, signal);
+      await this.#store([...large], parent, options);
+      const commit = { title, parent, files, large, deleted };
+      const made = await makeCommit(this.#transport, commit, signal);
       onBytes(totalBytes(files) - totalBytes([...large]));
       return made;
+    });
+  }
+
+  async #store(files: readonly SentFile[], parent: string, options: StageOptions): Promise<void> {
+    const transport = this.#transport;
+    const whole: SentFile[] = [];
+    for (const file of files) {
+      const context = { ...options, transport, parent };
+      const isSent =
+        file.hasEarlierForm && (await this.#asked(() => uploadChangedChunks(file, context)));
+      if (!isSent) whole.push(file);
+    }
+    const uplink = new Uplink(transport, options.onBytes);
+    await uploadFiles(whole, { ...options, transport, uplink, records: this.#records });
+  }
+
+  /** Runs an upload, which waits for a hub that is down. */
+  async #upload<Result>(
+    files: readonly SentFile[],
+    { notify, signal }: StageOptions,
+    work: () => Promise<Result>,
+  ): Promise<Result> {
+    this.#transport.waitOut(new Outage(notify, signal, 'upload'));
+    try {
+      return await work();
     } catch (error) {
       if (!(error instanceof FaultError) || error.kind !== hubFaults.storageFull) throw error;
       const why = `${error.detail.why}; this upload takes ${sizeText(totalBytes(files))}`;

@@ -6,7 +6,7 @@
 
 import type { SentFile } from '../../ports/index.ts';
 import { FileUpload, type UploadContext } from './upload/file-upload.ts';
-import { requestUploads } from './upload/lfs-batch.ts';
+import { findStored } from './upload/lfs-batch.ts';
 
 /**
  * Resolves when the storage has all files; those that it has already are not read.
@@ -39,17 +39,17 @@ async function listMissing(
   { transport, records, onSkipped, signal }: UploadContext,
 ): Promise<SentFile[]> {
   await records.prune();
+  const known = await findStored(transport, files, signal);
   const begun: SentFile[] = [];
   const others: SentFile[] = [];
   const digests = new Set<string>();
   for (const file of files.toSorted((a, b) => a.bytes - b.bytes)) {
     if (digests.has(file.sha256)) continue;
     digests.add(file.sha256);
-    ((await records.read(file)) === undefined ? others : begun).push(file);
+    if (known.has(file.sha256)) await records.remove(file);
+    else ((await records.read(file)) === undefined ? others : begun).push(file);
   }
-  // These addresses would expire before their turn, so they are not used.
-  const uploads = await requestUploads(transport, others, signal);
-  const missing = [...begun, ...uploads.keys()];
+  const missing = [...begun, ...others];
   onSkipped(totalBytes(files) - totalBytes(missing));
   return missing;
 }

@@ -8,7 +8,7 @@
 
 import * as z from 'zod';
 import { FaultError } from '../../../../proto/fault.ts';
-import type { SentFile } from '../../../ports/index.ts';
+import type { StoredFile } from '../../../ports/index.ts';
 import { hubFaults } from '../hub-faults.ts';
 import type { HubTransport } from '../hub-transport.ts';
 
@@ -70,10 +70,10 @@ export function inBatches<File>(files: readonly File[]): File[][] {
  */
 export async function requestUploads(
   transport: HubTransport,
-  files: readonly SentFile[],
+  files: readonly StoredFile[],
   signal: AbortSignal,
-): Promise<Map<SentFile, Upload>> {
-  const uploads = new Map<SentFile, Upload>();
+): Promise<Map<StoredFile, Upload>> {
+  const uploads = new Map<StoredFile, Upload>();
   for (const batch of inBatches(files)) {
     const { objects } = await requestBatch(transport, batch, LFS_TRANSFERS, signal);
     for (const file of batch) {
@@ -89,6 +89,16 @@ export async function requestUploads(
   return uploads;
 }
 
+/** The SHA-256s of the files that the storage has. */
+export async function findStored(
+  transport: HubTransport,
+  files: readonly StoredFile[],
+  signal: AbortSignal,
+): Promise<Set<string>> {
+  const uploads = await requestUploads(transport, files, signal);
+  return new Set(files.filter((file) => !uploads.has(file)).map(({ sha256 }) => sha256));
+}
+
 /** A proxying mirror passes on the addresses of huggingface.co, which would bypass it. */
 export function throughEndpoint(url: string, hubUrl: string): string {
   return url.replace(/^https:\/\/huggingface\.co(?=\/)/, () => hubUrl);
@@ -97,7 +107,7 @@ export function throughEndpoint(url: string, hubUrl: string): string {
 /** Whether the storage lacks the file, and takes it through Xet. */
 export async function offersXet(
   transport: HubTransport,
-  file: SentFile,
+  file: StoredFile,
   signal: AbortSignal,
 ): Promise<boolean> {
   const transfers = [...LFS_TRANSFERS, 'xet'];
@@ -107,7 +117,7 @@ export async function offersXet(
 
 async function requestBatch(
   transport: HubTransport,
-  files: readonly SentFile[],
+  files: readonly StoredFile[],
   transfers: readonly string[],
   signal: AbortSignal,
 ): Promise<z.infer<typeof batchReply>> {
@@ -134,7 +144,7 @@ export async function parseReply<Reply>(
   throw new FaultError(hubFaults.unexpectedReply, { why: `the ${name} response is malformed` });
 }
 
-function uploadOf(file: SentFile, { href, header }: z.infer<typeof action>): Upload {
+function uploadOf(file: StoredFile, { href, header }: z.infer<typeof action>): Upload {
   const { chunk_size: chunkSize, ...headers } = header ?? {};
   const parts = Object.entries(headers)
     .filter(([key]) => /^\d{1,9}$/.test(key))
@@ -152,6 +162,6 @@ function uploadOf(file: SentFile, { href, header }: z.infer<typeof action>): Upl
   return data;
 }
 
-export function unexpected({ file }: SentFile, why: string): FaultError {
+export function unexpected({ file }: StoredFile, why: string): FaultError {
   return new FaultError(hubFaults.unexpectedReply, { file, why });
 }

@@ -137,6 +137,31 @@ test('a release survives an outage and an interruption, and sends at most 1.15 t
   expect(order.filter((digest, at) => digest !== order[at - 1])).toHaveLength(files.length);
 });
 
+test('staged files are invisible until a commit, which does not read them again', async () => {
+  const { signal } = new AbortController();
+  const other = fileOf('m-Q4_0.gguf', 5000);
+  const head = await findHead();
+  const ignore = (): void => undefined;
+  const options = { onBytes: ignore, onSkipped: ignore, notify: ignore, signal };
+  await openTarget().stage([large], options);
+  expect(await findHead()).toBe(head);
+  expect(await openTarget().findStored([large, other], signal)).toEqual(new Set([large.sha256]));
+  const read = () => Promise.reject(new Error('the file is deleted'));
+  const deleted = (file: SentFile): SentFile => ({ ...file, machine: 'the hub', read });
+  await expect(publish([deleted(large), deleted(other)])).rejects.toThrow('the file is deleted');
+  await publish([deleted(large), other]);
+  expectPublished([large, other]);
+});
+
+test('a commit that names a file which the storage has lost changes nothing', async () => {
+  const through: typeof fetch = (url, init) => {
+    if (String(url).includes('/commit/')) hub.uploads.objects.clear();
+    return send(url, init);
+  };
+  await expect(publish([fileOf('README.md', 10), large], { through })).rejects.toThrow('400');
+  expect(hub.uploads.repositories.get(REPOSITORY)?.files.size).toBe(0);
+});
+
 test('the address of a small file is renewed after an outage that outlasts it', async () => {
   const files = [fileOf('m-imatrix.gguf', 5000)];
   onPut = () => {
