@@ -20,7 +20,7 @@ import { sendContent, type Trouble } from './content.ts';
 import { type Habits, refuseExpired, sign, usualHabits } from './habits.ts';
 import type { Repository, RepositoryFile } from './repository.ts';
 import { answerUpload, type UploadHub, type Uploads } from './uploads.ts';
-import { XET_TOKEN, XetStorage } from './xet.ts';
+import { XetStorage } from './xet.ts';
 
 export interface Rule {
   readonly at: 'hub' | 'storage';
@@ -208,10 +208,10 @@ class Hub implements LoopbackHub, UploadHub {
     const exp = Math.round(Date.now() / 1000) + this.habits.downloadSeconds;
     const headers = {
       'x-xet-cas-url': this.storageUrl,
-      'x-xet-access-token': XET_TOKEN,
+      'x-xet-access-token': this.xet.token,
       'x-xet-token-expiration': String(exp),
     };
-    sendJson(response, { accessToken: XET_TOKEN, casUrl: this.storageUrl, exp }, headers);
+    sendJson(response, { accessToken: this.xet.token, casUrl: this.storageUrl, exp }, headers);
   }
 
   #troubleOf(at: Asked['at'], url: string, range: string | undefined): Trouble | undefined {
@@ -265,11 +265,12 @@ class Hub implements LoopbackHub, UploadHub {
     const shown = (sha256: string): string => (isIn ? sha256 : '*'.repeat(64));
     const from = Number(new URL(response.req.url ?? '/', this.url).searchParams.get('cursor') ?? 0);
     const next = `<${this.url}${pathname}?recursive=true&expand=false&cursor=${from + 2}>; rel="next"`;
-    const entries = files.slice(from, from + 2).map(({ path, bytes, oid, sha256 }) => ({
+    const entries = files.slice(from, from + 2).map(({ path, bytes, oid, sha256, xetHash }) => ({
       type: 'file',
       oid,
       size: bytes,
       path,
+      xetHash: xetHash && shown(xetHash),
       ...(sha256 === undefined
         ? {}
         : { lfs: { oid: shown(sha256), size: bytes, pointerSize: 134 } }),
@@ -287,15 +288,17 @@ class Hub implements LoopbackHub, UploadHub {
     const file = repository.files.find((one) => one.path === path);
     if (file === undefined) return refuse(response, 404, 'EntryNotFound');
     const commit = trouble?.kind === 'commit' ? trouble.commit : repository.commit;
-    const etag = trouble?.kind === 'etag' ? trouble.etag : (file.sha256 ?? file.oid);
+    const etag =
+      trouble?.kind === 'etag' ? trouble.etag : (file.sha256 ?? file.xetHash ?? file.oid);
     if (commit !== undefined) response.setHeader('x-repo-commit', commit);
-    if (file.sha256 === undefined) {
+    if (file.sha256 === undefined && file.xetHash === undefined) {
       response.setHeader('etag', `"${etag}"`);
       return this.#content(file, range, response, trouble);
     }
     response.setHeader('x-linked-size', file.bytes);
     response.setHeader('x-linked-etag', `"${etag}"`);
-    if (this.habits.offersXet && this.xet.describe(file.sha256, this.url, response)) return;
+    if (file.xetHash !== undefined) response.setHeader('x-xet-hash', file.xetHash);
+    if (this.habits.offersXet && this.xet.describe(file.sha256 ?? '', this.url, response)) return;
     const place = `${repository.name}/${repository.commit}/${file.path}`;
     const signed = sign(this.habits, this.habits.downloadSeconds);
     signed.set('who', nameOf(authorization));

@@ -16,6 +16,8 @@ export interface RepositoryFile {
   readonly oid: string;
   /** Present for files kept by LFS. */
   readonly sha256?: string;
+  /** Takes the place of the SHA-256 in a Xet V2 repository. */
+  readonly xetHash?: string;
   /** Any part of the content, at once. */
   read(offset: number, bytes: number): Promise<Uint8Array> | Uint8Array;
 }

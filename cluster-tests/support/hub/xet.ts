@@ -21,10 +21,10 @@ import {
 } from '@huggingface/xetchunk-wasm';
 import { send, sendJson } from './answers.ts';
 
-export const XET_TOKEN = 'xet-token';
-
 interface Xorb {
   readonly bytes: Buffer;
+  /** The chunks without their headers and their compression. */
+  readonly content: Uint8Array;
   readonly chunks: readonly Chunk[];
   /** Where each chunk begins in `bytes`, and where the last one ends. */
   readonly offsets: readonly number[];
@@ -52,9 +52,13 @@ const lengthOf = (chunks: readonly Chunk[]): number =>
 export class XetStorage {
   /** The bytes of all uploaded xorbs and shards. */
   uploadedBytes = 0;
+  /** The only valid token. A test changes it to let the earlier one expire. */
+  token = 'xet-token';
   readonly #url: () => string;
   readonly #objects: Map<string, Uint8Array>;
   readonly #xorbs = new Map<string, Xorb>();
+  /** The xorbs that each upload has brought. */
+  readonly #shards: (readonly string[])[] = [];
   readonly #files = new Map<string, readonly Term[]>();
   readonly #hashes = new Map<string, string>();
 
@@ -85,12 +89,14 @@ export class XetStorage {
   /** @returns false for a request that is not about Xet */
   async answer(request: IncomingMessage, response: ServerResponse): Promise<boolean> {
     const [, route, hash = ''] =
-      /^\/(v[12]\/[\w-]+|xorb)(?:\/default[\w-]*)?(?:\/(\w+))?$/.exec(request.url ?? '') ?? [];
+      /^\/(v[12]\/[\w-]+|xorb)(?:\/default[\w-]*)?(?:\/(\w+))?(?:\/\d+)?$/.exec(
+        request.url ?? '',
+      ) ?? [];
     if (route === undefined) return false;
     const { authorization, range, 'x-range-dirty': dirty } = request.headers;
     const terms = this.#files.get(hash);
     if (route === 'xorb') this.#sendXorb(hash, range, response);
-    else if (authorization !== `Bearer ${XET_TOKEN}`) send(response, 401, '');
+    else if (authorization !== `Bearer ${this.token}`) send(response, 401, '');
     else if (request.method === 'POST') {
       const body = await buffer(request);
       this.uploadedBytes += body.length;
@@ -110,6 +116,7 @@ export class XetStorage {
     let at = 0;
     for (let first = 0; first < chunks.length; first += XORB_CHUNKS) {
       const own = chunks.slice(first, first + XORB_CHUNKS);
+      const plain = content.subarray(at, at + lengthOf(own));
       const parts = own.flatMap(({ length }) => {
         // Scheme 0 is no compression, so both lengths are the same.
         const header = Buffer.alloc(CHUNK_HEADER_BYTES);
@@ -119,11 +126,12 @@ export class XetStorage {
         return [header, content.subarray(at - length, at)];
       });
       const [bytes, xorb] = [Buffer.concat(parts), hashToHex(xorbHash(own))];
-      this.#xorbs.set(xorb, { bytes, chunks: own, offsets: offsetsIn(bytes) });
+      this.#xorbs.set(xorb, { bytes, content: plain, chunks: own, offsets: offsetsIn(bytes) });
       terms.push({ xorb, start: 0, end: own.length });
     }
     const hash = hashToHex(fileHash(chunks));
     this.#files.set(hash, terms);
+    this.#shards.push(terms.map(({ xorb }) => xorb));
     return hash;
   }
 
@@ -137,16 +145,20 @@ export class XetStorage {
     return terms.flatMap(({ xorb, start, end }) => this.#xorb(xorb).chunks.slice(start, end));
   }
 
-  /** The chunks get their hashes from the shard. */
-  #putXorb(hash: string, bytes: Buffer): void {
+  async #putXorb(hash: string, bytes: Buffer): Promise<void> {
     const offsets = offsetsIn(bytes);
-    const chunks = offsets
-      .slice(0, -1)
-      .map((at) => ({ hash: new Uint8Array(32), length: bytes.readUIntLE(at + 5, 3) }));
-    this.#xorbs.set(hash, { bytes, chunks, offsets });
+    const lengths = offsets.slice(0, -1).map((at) => bytes.readUIntLE(at + 5, 3));
+    const content = await unpack(bytes, lengths);
+    let at = 0;
+    const chunks = lengths.flatMap((length) => {
+      at += length;
+      return getChunks(content.subarray(at - length, at));
+    });
+    if (hashToHex(xorbHash(chunks)) !== hash) throw new Error('the xorb has another hash');
+    this.#xorbs.set(hash, { bytes, content, chunks, offsets });
   }
 
-  async #putShard(shard: Buffer): Promise<void> {
+  #putShard(shard: Buffer): void {
     let at = 0;
     const next = (): Buffer => {
       at += ENTRY_BYTES;
@@ -160,27 +172,33 @@ export class XetStorage {
         return { xorb: hashIn(entry), start: entry.readUInt32LE(40), end: entry.readUInt32LE(44) };
       });
       // These prove that the sender knows the chunks of each term.
-      entries(count);
+      if (String(entries(count).map(hashIn)) !== String(terms.map((term) => this.#proofOf(term))))
+        throw new Error('a term has another verification hash');
       files.push({ hash: hashIn(file), terms, sha256: hashIn(next()) });
     }
+    const xorbs: string[] = [];
     for (let xorb = next(); !xorb.equals(BOOKEND); xorb = next()) {
-      const chunks = entries(xorb.readUInt32LE(36)).map((entry) => {
-        return { hash: entry.subarray(0, 32), length: entry.readUInt32LE(36) };
-      });
-      this.#xorbs.set(hashIn(xorb), { ...this.#xorb(hashIn(xorb)), chunks });
+      xorbs.push(hashIn(xorb));
+      entries(xorb.readUInt32LE(36));
     }
-    for (const { hash, terms, sha256 } of files) await this.#register(hash, terms, sha256);
+    for (const { hash, terms, sha256 } of files) this.#register(hash, terms, sha256);
+    this.#shards.push(xorbs);
   }
 
-  async #register(hash: string, terms: readonly Term[], sha256: string): Promise<void> {
+  #proofOf(term: Term): string {
+    return hashToHex(verificationHash(this.#chunksOf([term]).map(({ hash }) => hash)));
+  }
+
+  #register(hash: string, terms: readonly Term[], sha256: string): void {
     const chunks = this.#chunksOf(terms);
     if (hashToHex(fileHash(chunks)) !== hash) throw new Error('the terms have another Xet hash');
     this.#files.set(hash, terms);
-    // The library's reader decompresses the chunks.
-    const readToken = { accessToken: XET_TOKEN, casUrl: this.#url(), exp: Date.now() };
-    const refreshUrl = `${this.#url()}/refresh`;
-    const blob = new XetBlob({ hash, size: lengthOf(chunks), refreshUrl, readToken });
-    const content = new Uint8Array(await blob.arrayBuffer());
+    const content = Buffer.concat(
+      terms.map(({ xorb, start, end }) => {
+        const { content, chunks } = this.#xorb(xorb);
+        return content.subarray(lengthOf(chunks.slice(0, start)), lengthOf(chunks.slice(0, end)));
+      }),
+    );
     if (createHash('sha256').update(content).digest('hex') !== sha256)
       throw new Error('the terms have another SHA-256');
     this.#objects.set(sha256, content);
@@ -195,49 +213,57 @@ export class XetStorage {
   }
 
   #reconstruct(all: readonly Term[], first: number, last: number): object {
-    const terms: object[] = [];
-    const xorbs: Record<string, object[]> = {};
+    const wanted: Term[] = [];
     let [at, offset] = [0, 0];
     for (const term of all) {
-      const { xorb, start, end } = term;
       const length = lengthOf(this.#chunksOf([term]));
       at += length;
       if (at <= first || at - length > last) continue;
-      if (terms.length === 0) offset = first - (at - length);
-      terms.push({ hash: xorb, unpacked_length: length, range: { start, end } });
+      if (wanted.length === 0) offset = first - (at - length);
+      wanted.push(term);
+    }
+    const terms = wanted.map(({ xorb, start, end }) => {
+      const length = lengthOf(this.#chunksOf([{ xorb, start, end }]));
+      return { hash: xorb, unpacked_length: length, range: { start, end } };
+    });
+    const xorbs: Record<string, object[]> = {};
+    for (const { xorb, start, end } of joinOverlaps(wanted)) {
       const { offsets } = this.#xorb(xorb);
       const bytes = { start: offsets[start], end: (offsets[end] ?? 0) - 1 };
-      const ranges = [{ chunks: { start, end }, bytes }];
-      xorbs[xorb] = [...(xorbs[xorb] ?? []), { url: `${this.#url()}/xorb/${xorb}`, ranges }];
+      // The real hub signs an address for its range, and the library takes equal addresses for one request.
+      const url = `${this.#url()}/xorb/${xorb}/${start}`;
+      xorbs[xorb] = [...(xorbs[xorb] ?? []), { url, ranges: [{ chunks: { start, end }, bytes }] }];
     }
     return { offset_into_first_range: offset, terms, xorbs };
   }
 
-  /** Only for an edit at the start. Its window gets one more term, in which the chunker finds its old cuts again. */
+  /** Only for an edit at the start. Its window goes on until the chunker is sure to find its old cuts again. */
   #edit(terms: readonly Term[], dirty: string): object {
     const [, last] = rangeOf(dirty);
-    const bytesOf = (count: number): number => lengthOf(this.#chunksOf(terms.slice(0, count)));
-    const count = terms.findIndex((_, index) => bytesOf(index + 1) > last) + 2;
-    const stable = terms.slice(count);
-    const gap = MerkleHashSubtree.fromChunks(false, this.#chunksOf(stable), true);
+    const chunks = this.#chunksOf(terms);
+    const dirtyCount = chunks.findIndex((_, at) => lengthOf(chunks.slice(0, at + 1)) > last) + 1;
+    const steady = chunks.findIndex(
+      (chunk, at) => at >= dirtyCount && isSteady(chunk) && isSteady(chunks[at + 1]),
+    );
+    const count = steady < 0 ? chunks.length : steady + 2;
+    const gap = MerkleHashSubtree.fromChunks(false, chunks.slice(count), true);
+    const stable = terms.filter((_, at) => this.#chunksOf(terms.slice(0, at)).length >= count);
     return {
-      totalChunks: this.#chunksOf(terms).length,
-      fileSize: bytesOf(terms.length),
-      windows: [{ dirtyByteRange: [0, bytesOf(count)] }],
-      hashRanges: [null, stable.length === 0 ? null : gap.toJSON()],
-      gapVerification: stable.map((term) =>
-        hashToHex(verificationHash(this.#chunksOf([term]).map(({ hash }) => hash))),
-      ),
+      totalChunks: chunks.length,
+      fileSize: lengthOf(chunks),
+      windows: [{ dirtyByteRange: [0, lengthOf(chunks.slice(0, count))] }],
+      hashRanges: [null, count === chunks.length ? null : gap.toJSON()],
+      gapVerification: stable.map((term) => this.#proofOf(term)),
     };
   }
 
-  /** The xorbs of all files that have the chunk, with keyed hashes as the real hub gives them. */
+  /** Only the xorbs of the first upload that has brought the chunk, with keyed hashes, as the real hub gives them. */
   #sendShard(chunk: string, response: ServerResponse): void {
-    const hasChunk = (terms: readonly Term[]): boolean =>
-      this.#chunksOf(terms).some(({ hash }) => hashToHex(hash) === chunk);
-    const terms = [...this.#files.values()].filter(hasChunk).flat();
-    if (terms.length === 0) response.statusCode = 404;
-    const entries = [...new Set(terms.map(({ xorb }) => xorb))].flatMap((name) => {
+    const hasChunk = (xorb: string): boolean =>
+      this.#xorb(xorb).chunks.some(({ hash }) => hashToHex(hash) === chunk);
+    const xorbs = this.#shards.find((shard) => shard.some(hasChunk)) ?? [];
+    if (xorbs.length === 0) response.statusCode = 404;
+    const entries = xorbs.flatMap((name) => {
       const { chunks } = this.#xorb(name);
       const keyed = chunks.map(({ hash, length }) => entryOf(hmac(hash, HMAC_KEY), length));
       return [entryOf(xorbHash([...chunks]), chunks.length), ...keyed];
@@ -252,6 +278,36 @@ export class XetStorage {
     HMAC_KEY.copy(footer, 72);
     response.end(Buffer.concat([body, footer]));
   }
+}
+
+/** Whether a chunk is so far from the smallest and the largest size that its cut does not depend on where it began. */
+function isSteady(chunk: Chunk | undefined): boolean {
+  return chunk !== undefined && chunk.length >= 16 * 1024 && chunk.length < 120 * 1024;
+}
+
+/** The library's reader waits forever if the ranges of a xorb overlap. */
+function joinOverlaps(terms: readonly Term[]): Term[] {
+  const joined: Term[] = [];
+  for (const term of terms.toSorted((a, b) => a.xorb.localeCompare(b.xorb) || a.start - b.start)) {
+    const before = joined.at(-1);
+    if (before?.xorb !== term.xorb || before.end < term.start) joined.push(term);
+    else joined[joined.length - 1] = { ...before, end: Math.max(before.end, term.end) };
+  }
+  return joined;
+}
+
+/** The library's reader decompresses the chunks, as those of a file with one term. */
+async function unpack(xorb: Buffer, lengths: readonly number[]): Promise<Uint8Array> {
+  const size = lengths.reduce((sum, length) => sum + length, 0);
+  const fetch = async () => new Response(Uint8Array.from(xorb));
+  const blob = new XetBlob({ hash: '', refreshUrl: '', size, fetch, parallelDownloads: false });
+  const chunks = { start: 0, end: lengths.length };
+  blob.reconstructionInfo = {
+    offset_into_first_range: 0,
+    terms: [{ hash: 'only', unpacked_length: size, range: chunks }],
+    xorbs: { only: [{ url: '', ranges: [{ chunks, bytes: { start: 0, end: xorb.length - 1 } }] }] },
+  };
+  return new Uint8Array(await blob.arrayBuffer());
 }
 
 function entryOf(hash: Uint8Array, count: number): Buffer {
