@@ -29,7 +29,7 @@ import { readHistory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source/source-directory.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
-import type { Pace } from './adapters/hub/open-hub.ts';
+import type { Allowance } from './adapters/hub/open-hub.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { pageOutTo } from './adapters/native/page-out.ts';
@@ -39,7 +39,6 @@ import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { publicKeyOf } from './core/membership/peer-id.ts';
-import { withUploadLimit } from './limits/bandwidth.ts';
 import type { MachineLimits } from './limits/machine-limits.ts';
 import { runNotifyCommand } from './notify-command.ts';
 import { Watches } from './overview/watches.ts';
@@ -182,7 +181,10 @@ export class Service implements LocalService {
   }
 
   /** Opens a folder, a file or a repository as it is, without the base model of an adapter. */
-  open(source: string, options: SourceOptions & { readonly pace?: Pace }): Promise<Source> {
+  open(
+    source: string,
+    options: SourceOptions & { readonly allowance?: Allowance },
+  ): Promise<Source> {
     const {
       hub: access = {},
       keepSource: keep = false,
@@ -190,7 +192,7 @@ export class Service implements LocalService {
       dryRun,
       isLongLived,
       notify,
-      pace,
+      allowance,
     } = options;
     const { dataDirectory } = this.#settings;
     const hashFile: Addon['sha256File'] = (...asked) => this.#kernels.sha256File(...asked);
@@ -208,10 +210,8 @@ export class Service implements LocalService {
       dryRun,
       isLongLived,
       notify,
-      pace: async (bytes, stop) => {
-        await pace?.(bytes, stop);
-        await this.#limits.bandwidth.download(bytes, stop);
-      },
+      allowance,
+      bandwidth: this.#limits.bandwidth,
     });
   }
 
@@ -225,8 +225,7 @@ export class Service implements LocalService {
 
   #openPublishTarget(repository: string, access: HubAccess): PublishTarget {
     const directory = join(this.#settings.dataDirectory, 'uploads');
-    const target = openPublishTarget(repository, access, directory);
-    return withUploadLimit(target, this.#limits.bandwidth);
+    return openPublishTarget(repository, access, directory, this.#limits.bandwidth);
   }
 
   #openWatches(): Watches {

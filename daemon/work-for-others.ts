@@ -7,7 +7,6 @@
 import { join } from 'node:path';
 import { takesTurns } from '../proto/formats/run-record.ts';
 import type { HelpView } from '../proto/reports/status.ts';
-import type { HubAccess } from '../proto/requests/requests.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import type { DiskFragmentStore } from './adapters/disk/fragment-store.ts';
 import { openHeldOutputs } from './adapters/disk/held-outputs.ts';
@@ -23,7 +22,7 @@ import type { Leaving } from './overview/leaving.ts';
 import type { Clock } from './ports/index.ts';
 import type { TuningTools } from './ports/tuning.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
-import { type OpenOrigin, OriginPieces } from './roles/proof/origin-pieces.ts';
+import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { TuneWorker } from './roles/worker/tune-worker.ts';
 import { Worker } from './roles/worker/worker.ts';
 import type { Service } from './service.ts';
@@ -49,8 +48,8 @@ export async function workForOthers(
   const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
   const openOrigin = guests.worker.origin(
-    pacedOrigin(settings.hub, limits),
-    pacedOrigin(withoutToken(settings.hub), limits),
+    (origin, signal) => openHubOrigin(origin, settings.hub, signal, limits.bandwidth),
+    (origin, signal) => openHubOrigin(origin, withoutToken(settings.hub), signal, limits.bandwidth),
   );
   const isGuest = (): boolean => guests.worker.isGuest;
   const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin, isGuest });
@@ -97,16 +96,4 @@ export async function workForOthers(
     ...builder.helps(network.peers()),
   ];
   return { helps, works, stop: () => works.stop().then(stopServing).then(stopWorker) };
-}
-
-function pacedOrigin(hub: HubAccess, { bandwidth }: MachineLimits): OpenOrigin {
-  return async (origin, signal) => {
-    const reader = await openHubOrigin(origin, hub, signal);
-    return {
-      read: async (file, offset, into, stop) => {
-        await bandwidth.download(into.length, stop);
-        await reader.read(file, offset, into, stop);
-      },
-    };
-  };
 }

@@ -7,7 +7,7 @@ import type { HubAccess } from '../../proto/requests/requests.ts';
 import { allocatedBytes } from '../adapters/disk/file-access.ts';
 import { outputFreeSpace } from '../adapters/disk/output-files.ts';
 import { transportFor, withoutToken } from '../adapters/hub/hub-origin.ts';
-import type { Pace } from '../adapters/hub/open-hub.ts';
+import type { Allowance } from '../adapters/hub/open-hub.ts';
 import { pinnedSource } from '../core/spread/assignment.ts';
 import type { Source } from '../ports/index.ts';
 import type { SourceOptions } from '../roles/runs/run-ports.ts';
@@ -21,7 +21,10 @@ interface AccessParts {
   /** Whether this machine's user has a run of their own. */
   readonly isBusy: () => boolean;
   /** Opens a source as it is: the base model of an adapter could be any path or repository. */
-  readonly open: (source: string, options: SourceOptions & { pace?: Pace }) => Promise<Source>;
+  readonly open: (
+    source: string,
+    options: SourceOptions & { allowance?: Allowance },
+  ) => Promise<Source>;
 }
 
 export function assignedAccess(parts: AccessParts): Calls['accessTo'] {
@@ -42,7 +45,7 @@ export function assignedAccess(parts: AccessParts): Calls['accessTo'] {
     const source = pinnedSource(origin, file);
     const hub = guest.isGuest ? withoutToken(settings.hub) : settings.hub;
     transportFor(origin, hub);
-    const pace: Pace | undefined = guest.isGuest
+    const allowance: Allowance | undefined = guest.isGuest
       ? (bytes) => guest.download(origin, bytes)
       : undefined;
     return {
@@ -50,7 +53,7 @@ export function assignedAccess(parts: AccessParts): Calls['accessTo'] {
       ports: {
         openSource: async (name, options) => {
           if (name !== source) throw new Error('the run names another source');
-          return await open(name, { ...options, hub, pace });
+          return await open(name, { ...options, hub, allowance });
         },
         freeSpaceOf: async (directory, files) => {
           const space = await outputFreeSpace(directory, files);

@@ -1,18 +1,10 @@
 /** Keeps the transfers of this machine within `--upload` and `--download`. */
 
 import type { Limits } from '../../proto/requests/limit-options.ts';
-import type { Clock, Links, PublishTarget, SentFile } from '../ports/index.ts';
-import { within } from '../roles/runs/costs.ts';
+import type { Bandwidth, Pace } from '../ports/bandwidth.ts';
+import type { Clock, Links } from '../ports/index.ts';
 import { delegateLinks } from '../roles/shared/delegate-links.ts';
 import { Deferred } from '../util/deferred.ts';
-
-/** Resolves when this many more bytes may be transferred. */
-export type Pace = (bytes: number, signal?: AbortSignal) => Promise<void>;
-
-export interface Bandwidth {
-  readonly upload: Pace;
-  readonly download: Pace;
-}
 
 export function openBandwidth(
   clock: Clock,
@@ -50,16 +42,4 @@ export function withDownloadLimit(links: Links, { download }: Bandwidth): Links 
       await links.pull(sources, blob, into, options);
     },
   };
-}
-
-/** The same repository, to which files are sent within the upload limit. */
-export function withUploadLimit(target: PublishTarget, { upload }: Bandwidth): PublishTarget {
-  const paced = (file: SentFile): SentFile => ({
-    ...file,
-    read: async (offset, into, signal) => {
-      await upload(into.length, signal);
-      await file.read(offset, into, signal);
-    },
-  });
-  return within(target, { send: (files, options) => target.send(files.map(paced), options) });
 }

@@ -1,8 +1,9 @@
 /** Opens the limits of this machine, with everything that enforces them. */
 
 import { openDurableFiles } from '../adapters/disk/durable-files.ts';
+import type { Bandwidth } from '../ports/bandwidth.ts';
 import type { Clock } from '../ports/index.ts';
-import { type Bandwidth, openBandwidth } from './bandwidth.ts';
+import { openBandwidth } from './bandwidth.ts';
 import { openConditions } from './conditions.ts';
 import { GpuLimit } from './gpu-limit.ts';
 import { LimitStore } from './limit-store.ts';

@@ -14,6 +14,7 @@ import type { HubName } from '../../../proto/hub-name.ts';
 import type { SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import { step } from '../../../proto/remedy.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import type { Bandwidth } from '../../ports/bandwidth.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
@@ -49,10 +50,11 @@ export async function openHubOrigin(
   origin: SourceOrigin,
   access: HubAccess,
   signal: AbortSignal,
+  bandwidth?: Bandwidth,
 ): Promise<{
   read(file: AskedFile, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
 }> {
-  const transport = transportFor(origin, access);
+  const transport = transportFor(origin, access, bandwidth);
   const repository = await openHubRepository(transport, { revision: origin.commit }, signal);
   return {
     read: async (asked, offset, into, stop) =>
@@ -61,8 +63,12 @@ export async function openHubOrigin(
 }
 
 /** @throws FaultError QD-6803 */
-export function transportFor(origin: SourceOrigin, access: HubAccess): HubTransport {
-  const transport = transportOf(origin.repository, access);
+export function transportFor(
+  origin: SourceOrigin,
+  access: HubAccess,
+  bandwidth?: Bandwidth,
+): HubTransport {
+  const transport = transportOf(origin.repository, access, bandwidth);
   if (transport.hubUrl === origin.hubUrl) return transport;
   const why = `${origin.hubUrl}, but this machine downloads from ${transport.hubUrl}`;
   throw new FaultError(hubOriginFaults.otherHub, { why });

@@ -12,6 +12,7 @@ import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { sizeText } from '../../../proto/sizes.ts';
+import type { Bandwidth } from '../../ports/bandwidth.ts';
 import type {
   PublishedFile,
   PublishedState,
@@ -23,6 +24,7 @@ import type {
 } from '../../ports/index.ts';
 import { openDurableFolders } from '../disk/durable-files.ts';
 import { blobName } from '../disk/source/blob-name.ts';
+import { DiskBlob } from './connection/disk-blob.ts';
 import { hubFaults } from './hub-faults.ts';
 import { withoutToken } from './hub-origin.ts';
 import { Outage } from './hub-outage.ts';
@@ -33,7 +35,6 @@ import { transportOf } from './open-hub.ts';
 import { describeRevision, openPublished } from './open-repository.ts';
 import { checkCard } from './upload/card-check.ts';
 import { findLargeFiles, makeCommit } from './upload/commit.ts';
-import { DiskBlob } from './upload/disk-blob.ts';
 import { findStored } from './upload/lfs-batch.ts';
 import { HubReleaseFile } from './upload/published-file.ts';
 import { Uplink } from './upload/uplink.ts';
@@ -53,6 +54,7 @@ export function openPublishTarget(
   repository: string,
   access: HubAccess,
   directory: string,
+  bandwidth?: Bandwidth,
 ): PublishTarget {
   const name = parseHubName(repository);
   if (name === undefined || name.revision !== undefined || name.file !== undefined) {
@@ -61,8 +63,8 @@ export function openPublishTarget(
       hint: 'write --repo org/name',
     });
   }
-  const openAnonymous = (other: string) => transportOf(other, withoutToken(access));
-  return new HubTarget(transportOf(name.repository, access), directory, openAnonymous);
+  const openAnonymous = (other: string) => transportOf(other, withoutToken(access), bandwidth);
+  return new HubTarget(transportOf(name.repository, access, bandwidth), directory, openAnonymous);
 }
 
 export class HubTarget implements PublishTarget {

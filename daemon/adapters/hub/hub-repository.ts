@@ -27,8 +27,8 @@ export interface HubRange {
 /** Takes the bytes of the range in order; afterwards their buffer is used again. */
 type Sink = (bytes: Uint8Array) => Promise<void> | void;
 
-/** Resolves when this many more bytes may be downloaded, and rejects if they may not. */
-export type Pace = (bytes: number, signal?: AbortSignal) => Promise<void>;
+/** Counts downloaded bytes against what the user of a guest has agreed to, and rejects beyond that. */
+export type Allowance = (bytes: number) => Promise<void>;
 
 // Addresses of the hub's storage are valid for an hour.
 const LOCATION_MS_MAX = 1_200_000;
@@ -64,7 +64,7 @@ export class HubRepository {
   #ignoresRanges = false;
   readonly #transport: HubTransport;
   readonly #places = new Map<string, Promise<Location>>();
-  #pace: Pace | undefined;
+  #allowance: Allowance | undefined;
 
   constructor(
     transport: HubTransport,
@@ -132,9 +132,9 @@ export class HubRepository {
     this.#transport.waitOut(outage);
   }
 
-  /** From now on, reads keep to this limit. */
-  limit(pace: Pace | undefined): void {
-    this.#pace = pace;
+  /** From now on, reads count against this allowance. */
+  limit(allowance: Allowance | undefined): void {
+    this.#allowance = allowance;
   }
 
   /** @throws FaultError QD-2515 */
@@ -160,7 +160,7 @@ export class HubRepository {
     await this.#transport.persist(async (furthered) => {
       const range = { offset: offset + done, bytes: bytes - done };
       await this.#readOnce({ file, range, ignored }, signal, async (part) => {
-        await this.#pace?.(part.length, signal);
+        await this.#allowance?.(part.length);
         await sink(part);
         done += part.length;
         this.connections.add(part.length);
@@ -180,8 +180,8 @@ export class HubRepository {
       const body = partsOf(response, silence.signal);
       let at = sent.offset;
       // Without ranges, a new connection would have to start again.
-      for await (const part of this.#ignoresRanges ? body : this.#trickles.watch(body)) {
-        silence.broken();
+      const watched = this.#ignoresRanges ? body : this.#trickles.watch(body);
+      for await (const part of this.#transport.paceDownload(watched, silence)) {
         if (at + part.length > sentEnd) throw wrongLength(file, sent, `more than ${sent.bytes}`);
         const wanted = part.subarray(Math.max(0, range.offset - at), end - at);
         if (wanted.length > 0) await sink(wanted);

@@ -1,5 +1,5 @@
 /**
- * Sends requests to a hub, with token, redirects, backoff and retries.
+ * Sends requests to a hub, with token, redirects, backoff and retries, within the limits on bandwidth.
  *
  *   URL ──▶ HubTransport.request ──▶ HubReply, or a FaultError with the reason
  *
@@ -13,7 +13,9 @@ import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { step } from '../../../proto/remedy.ts';
 import { isPublicHub } from '../../../proto/requests/hub-access.ts';
+import type { Bandwidth } from '../../ports/bandwidth.ts';
 import { bundledFetch } from './connection/bundled-fetch.ts';
+import { CHUNK_BYTES, DiskBlob } from './connection/disk-blob.ts';
 import { isLoopback } from './connection/hub-proxy.ts';
 import { Silence } from './connection/silence.ts';
 import { letGo, orAborted, partsOf, readShortText, sentenceIn } from './hub-body.ts';
@@ -33,13 +35,14 @@ interface HubTransportOptions {
   readonly send?: typeof fetch;
   /** Tells the user of a long wait. */
   readonly notify?: Notify | undefined;
+  readonly bandwidth?: Bandwidth | undefined;
   /** Replaces the pauses in tests. */
   readonly wait?: (milliseconds: number, signal: AbortSignal | undefined) => Promise<void>;
 }
 
 type HubBody = NonNullable<RequestInit['body']> | null;
 
-interface HubRequest {
+export interface HubRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: HubBody;
@@ -116,6 +119,7 @@ export class HubTransport {
   #outage: Outage | undefined;
   #forwardsTo: string | undefined;
   readonly #notify: HubTransportOptions['notify'];
+  readonly #bandwidth: Bandwidth | undefined;
   /** The end of the wait that the user has been told of. */
   #announcedUntilMs = 0;
   readonly #wait: NonNullable<HubTransportOptions['wait']>;
@@ -127,6 +131,7 @@ export class HubTransport {
     repository,
     send = bundledFetch,
     notify,
+    bandwidth,
     wait = pause,
   }: HubTransportOptions) {
     // An invalid header value would appear in the error of fetch, token and all.
@@ -141,6 +146,7 @@ export class HubTransport {
     this.#repository = repository;
     this.#send = send;
     this.#notify = notify;
+    this.#bandwidth = bandwidth;
     this.#wait = wait;
   }
 
@@ -197,16 +203,42 @@ export class HubTransport {
    * @throws FaultError, or Passing if another attempt may succeed
    */
   async exchange(url: string, request: HubRequest, silence: Silence): Promise<Response> {
-    const { response } = await this.request(url, { ...request, signal: silence.signal });
-    const body = await readWhole(response, silence, request.replyBytesMax).catch(
-      (error: unknown) => {
-        throw isPassing(error) ? passingOf(error) : error;
-      },
-    );
+    const sent = await this.#paceUpload(request.body ?? null, silence);
+    const { response } = await this.request(url, {
+      ...request,
+      body: sent,
+      signal: silence.signal,
+    });
+    const parts = this.paceDownload(partsOf(response, silence.signal), silence);
+    const body = await readWhole(parts, request.replyBytesMax).catch((error: unknown) => {
+      throw isPassing(error) ? passingOf(error) : error;
+    });
     return new Response(body.length === 0 ? null : body, {
       status: response.status,
       headers: plainHeaders(response.headers),
     });
+  }
+
+  /** Passes on the parts of a response within the download limit. Each of them breaks the silence. */
+  async *paceDownload(
+    parts: AsyncIterable<Uint8Array>,
+    silence: Silence,
+  ): AsyncGenerator<Uint8Array> {
+    for await (const part of parts) {
+      await silence.excuse(this.#bandwidth?.download(part.length, silence.signal));
+      yield part;
+    }
+  }
+
+  /** The same for the body of a request. A short one waits for its turn as a whole. */
+  async #paceUpload(body: HubBody, silence: Silence): Promise<HubBody> {
+    const wait = (bytes: number) => silence.excuse(this.#bandwidth?.upload(bytes, silence.signal));
+    if (body instanceof DiskBlob) return body.paced(wait);
+    const bytes = typeof body === 'string' ? Buffer.from(body) : body;
+    if (!(bytes instanceof Uint8Array)) return body;
+    if (bytes.length > CHUNK_BYTES) return DiskBlob.of(bytes).paced(wait);
+    await wait(bytes.length);
+    return body;
   }
 
   /** The hub's address for a file, at a commit or another revision. */
@@ -423,14 +455,12 @@ export class HubTransport {
 }
 
 async function readWhole(
-  response: Response,
-  silence: Silence,
+  body: AsyncIterable<Uint8Array>,
   bytesMax = API_REPLY_BYTES_MAX,
 ): Promise<Uint8Array<ArrayBuffer>> {
   const parts: Uint8Array[] = [];
   let bytes = 0;
-  for await (const part of partsOf(response, silence.signal)) {
-    silence.broken();
+  for await (const part of body) {
     bytes += part.length;
     if (bytes > bytesMax) {
       throw new FaultError(hubFaults.unexpectedReply, { why: `more than ${bytesMax} bytes` });

@@ -19,6 +19,7 @@ import {
 } from '../../../proto/hub-name.ts';
 import { PUBLIC_HUB_URL, restrictLogin } from '../../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import type { Bandwidth } from '../../ports/bandwidth.ts';
 import type { Source } from '../../ports/index.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
 import { openConnection } from './connection/open-connection.ts';
@@ -31,7 +32,7 @@ import {
 } from './earlier-downloads.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
-import type { HubRepository, Pace } from './hub-repository.ts';
+import type { Allowance, HubRepository } from './hub-repository.ts';
 import { type HubHashOptions, openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
@@ -40,7 +41,7 @@ import { openHubRepository } from './open-repository.ts';
 import { cachedSourceBytes, trimSourceCache } from './source-cache.ts';
 import { taggedFile } from './tagged-file.ts';
 
-export type { Pace };
+export type { Allowance };
 
 const LOOK_POLL_MS = 100;
 /** After these a local copy is used. */
@@ -70,8 +71,8 @@ interface OpenHubOptions extends HubHashOptions {
   readonly isLongLived?: boolean;
   /** Tells the user of a run that it is waiting for the hub. */
   readonly notify?: Notify;
-  /** The bandwidth limit of a guest. */
-  readonly pace?: Pace | undefined;
+  readonly bandwidth?: Bandwidth;
+  readonly allowance?: Allowance | undefined;
   /** Aborts the requests. */
   readonly signal?: AbortSignal;
 }
@@ -90,7 +91,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
     access.cache === undefined ? undefined : new HubCache(access.cache, name.repository);
   const parent = join(options.directory, name.repository.replace('/', '--'));
   const { repository, isLocal } = await findRepository(name, cache, parent, options);
-  repository.limit(options.pace);
+  repository.limit(options.allowance);
   const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
   const shared = join(parent, storeName(repository));
   const { dryRun = false, isLongLived = false, signal } = options;
@@ -137,9 +138,9 @@ async function findRepository(
   name: HubSourceName,
   cache: HubCache | undefined,
   parent: string,
-  { access, hashFile, signal, notify }: OpenHubOptions,
+  { access, hashFile, signal, notify, bandwidth }: OpenHubOptions,
 ): Promise<{ repository: HubRepository; isLocal: boolean }> {
-  const transport = transportOf(name.repository, access, notify);
+  const transport = transportOf(name.repository, access, bandwidth, notify);
   // Only the user's own commands have a cache. Other machines' runs must not get local copies of private models.
   const search = cache && { transport, name, cache, parent, hashFile };
   let found: HubRepository;
@@ -175,7 +176,12 @@ function readLogin(path: string): string | undefined {
 }
 
 /** @throws FaultError QD-2517, QD-2518 */
-export function transportOf(repository: string, given: HubAccess, notify?: Notify): HubTransport {
+export function transportOf(
+  repository: string,
+  given: HubAccess,
+  bandwidth?: Bandwidth,
+  notify?: Notify,
+): HubTransport {
   // A stored run, or the daemon's own settings, may pair a login with a mirror.
   const { url = PUBLIC_HUB_URL, login, offline, ...access } = restrictLogin(given);
   const token = (login === undefined ? undefined : readLogin(login)) ?? access.token;
@@ -190,6 +196,7 @@ export function transportOf(repository: string, given: HubAccess, notify?: Notif
     token,
     login,
     notify,
+    bandwidth,
     send: offline === true ? sendNothing : openConnection(access),
   });
 }

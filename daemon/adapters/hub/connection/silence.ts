@@ -14,6 +14,7 @@ export class Silence {
   readonly #outer: AbortSignal | undefined;
   readonly #onAbort = (): void => this.#controller.abort(this.#outer?.reason);
   #timer: NodeJS.Timeout;
+  #excuses = 0;
 
   constructor(outer: AbortSignal | undefined, longestMs = SILENCE_MS_MAX) {
     this.signal = this.#controller.signal;
@@ -30,6 +31,17 @@ export class Silence {
     this.#timer.refresh();
   }
 
+  /** Waits for something that holds the data back on purpose, which is no silence. */
+  async excuse(waiting: Promise<void> | undefined): Promise<void> {
+    this.#excuses++;
+    try {
+      await waiting;
+    } finally {
+      this.#excuses--;
+      this.broken();
+    }
+  }
+
   /** Starts again with another limit. */
   allow(longestMs: number): void {
     clearTimeout(this.#timer);
@@ -44,6 +56,8 @@ export class Silence {
   #begin(longestMs: number): NodeJS.Timeout {
     const why = `no data for ${longestMs / 1000} s`;
     const fault = new FaultError(hubFaults.unreachable, { why });
-    return setTimeout(() => this.#controller.abort(new Passing(fault)), longestMs);
+    return setTimeout(() => {
+      if (this.#excuses === 0) this.#controller.abort(new Passing(fault));
+    }, longestMs);
   }
 }

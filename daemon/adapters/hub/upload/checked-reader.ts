@@ -7,8 +7,8 @@
 import { createHash, type Hash } from 'node:crypto';
 import { FaultError } from '../../../../proto/fault.ts';
 import type { SentFile } from '../../../ports/index.ts';
+import { DiskBlob, type Read } from '../connection/disk-blob.ts';
 import { hubFaults } from '../hub-faults.ts';
-import { DiskBlob, type Read } from './disk-blob.ts';
 import { unexpected } from './lfs-batch.ts';
 
 interface Prefix {

@@ -11,11 +11,11 @@
 import { FaultError } from '../../../../proto/fault.ts';
 import type { SentFile } from '../../../ports/index.ts';
 import { mapConcurrently } from '../../../util/concurrently.ts';
+import type { Read } from '../connection/disk-blob.ts';
 import { hubFaults } from '../hub-faults.ts';
 import { Passing, StorageRefusal } from '../hub-replies.ts';
 import type { HubTransport } from '../hub-transport.ts';
 import { CheckedReader } from './checked-reader.ts';
-import type { Read } from './disk-blob.ts';
 import { LFS_HEADERS, requestUploads, unexpected } from './lfs-batch.ts';
 import { CONNECTIONS_MAX, type Put, type Uplink } from './uplink.ts';
 import type { UploadRecords, UploadState } from './upload-records.ts';

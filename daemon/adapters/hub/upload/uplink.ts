@@ -5,9 +5,9 @@
  */
 
 import { Waiters } from '../../../util/waiters.ts';
+import { DiskBlob, type Read } from '../connection/disk-blob.ts';
 import { Silence } from '../connection/silence.ts';
 import type { HubTransport } from '../hub-transport.ts';
-import { DiskBlob, type Read } from './disk-blob.ts';
 
 const CONNECTIONS_MIN = 2;
 export const CONNECTIONS_MAX = 6;

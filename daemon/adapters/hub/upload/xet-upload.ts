@@ -9,9 +9,9 @@
 import type { CommitOperation } from '@huggingface/hub';
 import { FaultError } from '../../../../proto/fault.ts';
 import type { SentFile } from '../../../ports/index.ts';
+import { DiskBlob } from '../connection/disk-blob.ts';
 import { Silence } from '../connection/silence.ts';
 import { hubFaults } from '../hub-faults.ts';
-import { DiskBlob } from './disk-blob.ts';
 import type { UploadContext } from './file-upload.ts';
 import { offersXet } from './lfs-batch.ts';
 

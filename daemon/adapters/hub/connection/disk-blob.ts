@@ -3,7 +3,7 @@
 export type Read = (offset: number, into: Uint8Array) => Promise<void>;
 
 // Small enough that a slow uplink takes one every few seconds.
-const CHUNK_BYTES = 256 * 1024;
+export const CHUNK_BYTES: number = 256 * 1024;
 
 /** Only the members below give the file's content. */
 export class DiskBlob extends Blob {
@@ -16,6 +16,17 @@ export class DiskBlob extends Blob {
     this.size = end - start;
     this.#read = read;
     this.#start = start;
+  }
+
+  static of(bytes: Uint8Array): DiskBlob {
+    const read: Read = async (at, into) => into.set(bytes.subarray(at, at + into.length));
+    return new DiskBlob(read, 0, bytes.length);
+  }
+
+  /** The same bytes, of which each chunk is read only after `wait` has resolved for its size. */
+  paced(wait: (bytes: number) => Promise<void>): DiskBlob {
+    const read: Read = (at, into) => wait(into.length).then(() => this.#read(at, into));
+    return new DiskBlob(read, this.#start, this.#start + this.size);
   }
 
   override slice(start = 0, end: number = this.size): Blob {
