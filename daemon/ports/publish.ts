@@ -64,6 +64,8 @@ export interface PublishedFile {
   readonly bytes: number;
   /** Lower-case hex; for files in LFS. */
   readonly sha256?: string;
+  /** For the large files of a Xet V2 repository, which have no SHA-256. */
+  readonly xetHash?: string;
   /** Git's object id, for all other files. */
   readonly blob?: string;
 }

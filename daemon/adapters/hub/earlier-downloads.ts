@@ -14,7 +14,7 @@ import { findDownloadedFiles, LISTING_FILE, TEMPORARY_MARK } from '../disk/own-f
 import { replaceFile } from '../disk/whole-file.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
-import type { HubFile, Ref } from './hub-file.ts';
+import { digestOf, type HubFile, type Ref } from './hub-file.ts';
 import type { HubRepository } from './hub-repository.ts';
 import { HubStore } from './hub-store.ts';
 
@@ -33,6 +33,7 @@ const listedFiles = z.object({
       file: z.string(),
       bytes: z.int(),
       sha256: z.string().optional(),
+      xetHash: z.string().optional(),
       blob: z.string().optional(),
     }),
   ),
@@ -197,9 +198,9 @@ export async function reuseFiles(
 }
 
 function pairByDigest(earlier: EarlierDownload, { files }: HubRepository) {
-  const byDigest = new Map(earlier.files.map((file) => [digestOf(file), file]));
+  const byDigest = new Map(earlier.files.map((file) => [contentKey(file), file]));
   return [...files.values()].flatMap((file) => {
-    const same = byDigest.get(digestOf(file));
+    const same = byDigest.get(contentKey(file));
     return same !== undefined && system.isValidPath(file.file) ? [{ same, file }] : [];
   });
 }
@@ -222,11 +223,11 @@ async function describeChange(
 function listChanged(earlier: EarlierDownload, { files }: HubRepository): string[] {
   const isSame = (file: HubFile): boolean => {
     const current = files.get(file.file);
-    return current !== undefined && digestOf(current) === digestOf(file);
+    return current !== undefined && contentKey(current) === contentKey(file);
   };
   return earlier.files.filter((file) => !isSame(file)).map(({ file }) => file);
 }
 
-function digestOf({ bytes, sha256, blob }: HubFile): string {
-  return `${bytes} ${sha256 ?? blob}`;
+function contentKey(file: HubFile): string {
+  return `${file.bytes} ${digestOf(file)}`;
 }

@@ -17,7 +17,7 @@ import {
 } from '../disk/source/check-hf-download.ts';
 import { readTree } from '../disk/source/hf-records.ts';
 import { system } from '../system/system.ts';
-import { COMMIT, fileOfEntry, type HubFile, type Ref } from './hub-file.ts';
+import { COMMIT, digestOf, fileOfEntry, type HubFile, type Ref } from './hub-file.ts';
 
 type HashFile = (path: string) => Promise<Uint8Array>;
 
@@ -96,8 +96,9 @@ export class HubCache {
   }
 
   /** The path of a file with this name and size; the caller compares its digest. */
-  async pathOf({ file, bytes, ...digest }: HubFile, commit: string): Promise<string | undefined> {
-    const blob = join(this.#directory, 'blobs', digest.sha256 ?? digest.blob ?? '');
+  async pathOf(listed: HubFile, commit: string): Promise<string | undefined> {
+    const { file, bytes } = listed;
+    const blob = join(this.#directory, 'blobs', digestOf(listed));
     for (const path of [blob, join(this.#snapshot(commit), file)]) {
       const found = await orNothing(stat(path));
       if (found?.isFile() === true && found.size === bytes) return realpath(path);

@@ -76,7 +76,7 @@ export async function listByApi(
   for await (const entry of listFiles({ repo, revision: commit, recursive: true, hubUrl, fetch })) {
     if (entry.type !== 'file') continue;
     // The file's own headers give either the digest, or the reason why this caller may not have it.
-    const file = HIDDEN_DIGEST.test(entry.lfs?.oid ?? '')
+    const file = HIDDEN_DIGEST.test(entry.lfs?.oid ?? entry.xetHash ?? '')
       ? await describeFile(transport, commit, entry.path, signal)
       : fileOfEntry(entry);
     files.set(file.file, file);

@@ -4,7 +4,7 @@
  *   org/name, access ──▶ openPublishTarget ──▶ PublishTarget (ports/publish.ts)
  *
  * It asks which files go to the storage (LFS), sends those that the storage lacks, and makes the commit.
- * A file that only has a new header goes through Xet. Read next: large-upload.ts, upload/xet-upload.ts, upload/commit.ts.
+ * A file that only has a new header goes through Xet, if that works. Read next: large-upload.ts, upload/xet-upload.ts, upload/commit.ts.
  */
 
 import type { CardFinding } from '../../../proto/events/publish-plan.ts';
@@ -23,9 +23,9 @@ import type {
   StoredFile,
 } from '../../ports/index.ts';
 import { openDurableFolders } from '../disk/durable-files.ts';
-import { blobName } from '../disk/source/blob-name.ts';
 import { DiskBlob } from './connection/disk-blob.ts';
 import { hubFaults } from './hub-faults.ts';
+import { computeDigest, digestOf } from './hub-file.ts';
 import { withoutToken } from './hub-origin.ts';
 import { Outage } from './hub-outage.ts';
 import { readInto } from './hub-repository.ts';
@@ -39,7 +39,7 @@ import { findStored } from './upload/lfs-batch.ts';
 import { HubReleaseFile } from './upload/published-file.ts';
 import { Uplink } from './upload/uplink.ts';
 import { UploadRecords } from './upload/upload-records.ts';
-import { uploadChangedChunks } from './upload/xet-upload.ts';
+import { uploadAsEdit } from './upload/xet-upload.ts';
 
 type OpenTransport = (repository: string) => HubTransport;
 
@@ -141,10 +141,10 @@ export class HubTarget implements PublishTarget {
   async isSame(listed: PublishedFile, sent: SentFile, signal: AbortSignal): Promise<boolean> {
     if (listed.bytes !== sent.bytes) return false;
     if (listed.sha256 !== undefined) return listed.sha256 === sent.sha256;
-    // Files of other machines always go to the storage, so nobody computes git's object id for them.
+    // Files of other machines always go to the storage, so nobody computes another digest for them.
     if (sent.machine !== undefined) return false;
     const content = new DiskBlob((at, into) => sent.read(at, into, signal), 0, sent.bytes);
-    return (await blobName(sent.bytes, content.stream(), listed.blob)) === listed.blob;
+    return (await computeDigest(listed, content.stream())) === digestOf(listed);
   }
 
   findStored(files: readonly StoredFile[], signal: AbortSignal): Promise<Set<string>> {
@@ -172,8 +172,7 @@ export class HubTarget implements PublishTarget {
     const whole: SentFile[] = [];
     for (const file of files) {
       const context = { ...options, transport, parent };
-      const isSent =
-        file.hasEarlierForm && (await this.#asked(() => uploadChangedChunks(file, context)));
+      const isSent = file.hasEarlierForm && (await uploadAsEdit(file, context));
       if (!isSent) whole.push(file);
     }
     const uplink = new Uplink(transport, options.onBytes);

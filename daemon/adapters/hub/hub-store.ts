@@ -24,13 +24,12 @@ import {
   removeOwnFiles,
   TEMPORARY_MARK,
 } from '../disk/own-files.ts';
-import { blobName } from '../disk/source/blob-name.ts';
 import { changeLinks } from '../disk/source/own-links.ts';
 import { temporaryPath } from '../disk/whole-file.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { hubFaults } from './hub-faults.ts';
-import type { HubFile } from './hub-file.ts';
+import { computeDigest, digestOf, type HubFile } from './hub-file.ts';
 import type { HubRange } from './hub-repository.ts';
 import { listHead, PartFile, stored } from './part-file.ts';
 
@@ -260,20 +259,19 @@ export class HubStore {
 
   async #hash(file: HubFile, path: string, signal?: AbortSignal): Promise<string> {
     return file.sha256 === undefined
-      ? await blobName(file.bytes, createReadStream(path, { signal }), file.blob)
+      ? await computeDigest(file, createReadStream(path, { signal, highWaterMark: FRAGMENT_BYTES }))
       : Buffer.from(await this.hashFile(path, signal)).toString('hex');
   }
 
   async #compare(file: HubFile, found: string): Promise<void> {
-    if (found !== (file.sha256 ?? file.blob)) throw await this.refuse(file, found);
+    if (found !== digestOf(file)) throw await this.refuse(file, found);
   }
 
   /** Deletes a file with a wrong digest, and returns the fault for it. */
   async refuse(file: HubFile, found: string): Promise<FaultError> {
     await this.remove(file);
-    const kind = file.sha256 === undefined ? 'git object' : 'SHA-256';
-    const wanted = file.sha256 ?? file.blob;
-    const why = `${kind} ${found}, but the repository says ${wanted}`;
+    const kind = (file.sha256 && 'SHA-256') ?? (file.xetHash && 'Xet hash') ?? 'git object';
+    const why = `${kind} ${found}, but the repository says ${digestOf(file)}`;
     return new FaultError(hubFaults.digestMismatch, { file: file.file, why });
   }
 

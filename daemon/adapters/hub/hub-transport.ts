@@ -55,8 +55,6 @@ export interface HubRequest {
   readonly expectedErrors?: readonly number[];
   /** What the hub has issued for its Xet storage. It does not follow a redirect. */
   readonly storageAuthorization?: string | undefined;
-  /** The limit for a response that is read whole, if it is not an answer of the API. */
-  readonly replyBytesMax?: number;
 }
 
 export interface HubReply {
@@ -210,7 +208,7 @@ export class HubTransport {
       signal: silence.signal,
     });
     const parts = this.paceDownload(partsOf(response, silence.signal), silence);
-    const body = await readWhole(parts, request.replyBytesMax).catch((error: unknown) => {
+    const body = await readWhole(parts).catch((error: unknown) => {
       throw isPassing(error) ? passingOf(error) : error;
     });
     return new Response(body.length === 0 ? null : body, {
@@ -454,16 +452,15 @@ export class HubTransport {
   }
 }
 
-async function readWhole(
-  body: AsyncIterable<Uint8Array>,
-  bytesMax = API_REPLY_BYTES_MAX,
-): Promise<Uint8Array<ArrayBuffer>> {
+async function readWhole(body: AsyncIterable<Uint8Array>): Promise<Uint8Array<ArrayBuffer>> {
   const parts: Uint8Array[] = [];
   let bytes = 0;
   for await (const part of body) {
     bytes += part.length;
-    if (bytes > bytesMax) {
-      throw new FaultError(hubFaults.unexpectedReply, { why: `more than ${bytesMax} bytes` });
+    if (bytes > API_REPLY_BYTES_MAX) {
+      throw new FaultError(hubFaults.unexpectedReply, {
+        why: `more than ${API_REPLY_BYTES_MAX} bytes`,
+      });
     }
     parts.push(part);
   }

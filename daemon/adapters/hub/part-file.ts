@@ -14,7 +14,7 @@ import { Mutex } from '../../util/mutex.ts';
 import { closeQuietly, fill, sizeOf } from '../disk/file-access.ts';
 import { system } from '../system/system.ts';
 import { hubFaults } from './hub-faults.ts';
-import type { HubFile } from './hub-file.ts';
+import { digestOf, type HubFile } from './hub-file.ts';
 import type { HubRange } from './hub-repository.ts';
 
 // The most fragments that are downloaded again after a crash, and the longest time.
@@ -165,8 +165,8 @@ export class PartFile {
   }
 }
 
-export function listHead({ bytes, sha256, blob }: HubFile): string {
-  return `${bytes} ${sha256 ?? blob}\n`;
+export function listHead(file: HubFile): string {
+  return `${file.bytes} ${digestOf(file)}\n`;
 }
 
 function fragmentEnd({ bytes }: HubFile, fragment: number): number {

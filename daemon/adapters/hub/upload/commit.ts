@@ -57,7 +57,8 @@ export async function findLargeFiles(
       signal,
     });
     const modes = await parseReply(reply, preuploadReply, 'preupload');
-    for (const { path, uploadMode } of modes.files) if (uploadMode === 'lfs') paths.add(path);
+    // Only a regular file may go into the commit itself, which is built in memory.
+    for (const { path, uploadMode } of modes.files) if (uploadMode !== 'regular') paths.add(path);
   }
   return new Set(files.filter(({ file, machine }) => machine !== undefined || paths.has(file)));
 }

@@ -104,15 +104,16 @@ export function throughEndpoint(url: string, hubUrl: string): string {
   return url.replace(/^https:\/\/huggingface\.co(?=\/)/, () => hubUrl);
 }
 
-/** Whether the storage lacks the file, and takes it through Xet. */
-export async function offersXet(
+/** Where to get tokens for Xet; undefined if the storage has the file, or does not take it through Xet. */
+export async function findXetTokenUrl(
   transport: HubTransport,
   file: StoredFile,
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<string | undefined> {
   const transfers = [...LFS_TRANSFERS, 'xet'];
   const { transfer, objects } = await requestBatch(transport, [file], transfers, signal);
-  return transfer === 'xet' && objects.some(({ actions }) => actions?.upload);
+  const href = transfer === 'xet' ? objects[0]?.actions?.upload?.href : undefined;
+  return href && throughEndpoint(href, transport.hubUrl);
 }
 
 async function requestBatch(
