@@ -285,7 +285,7 @@ function isSteady(chunk: Chunk | undefined): boolean {
   return chunk !== undefined && chunk.length >= 16 * 1024 && chunk.length < 120 * 1024;
 }
 
-/** The library's reader waits forever if the ranges of a xorb overlap. */
+/** The library's reader assumes that the ranges of a xorb do not overlap. */
 function joinOverlaps(terms: readonly Term[]): Term[] {
   const joined: Term[] = [];
   for (const term of terms.toSorted((a, b) => a.xorb.localeCompare(b.xorb) || a.start - b.start)) {
