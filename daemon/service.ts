@@ -168,6 +168,7 @@ export class Service implements LocalService {
       pageOut: pageOutTo(settings.dataDirectory, kernels.mapFile),
       build: buildOf(settings),
       programUrl: settings.url,
+      wallClock: Date.now,
       selfTests: settings.selfTests,
     };
     this.recipes = recipesOf(this.#ports);

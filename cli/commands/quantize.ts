@@ -355,7 +355,7 @@ function layoutFile({ like }: QuantizeOptions): QuantizeRequest['like'] {
 }
 
 /** Whether the name of a type asks for a mix, or for refining. */
-export const hasSuffix = (type: string): boolean => /[_-](MIXR?|R)$/i.test(type);
+export const hasSuffix = (type: string): boolean => /[_-](MIXR?|M?R)$/i.test(type);
 
 /** The fields of a request that `withRecipeOptions` describes. */
 export function recipeFields(

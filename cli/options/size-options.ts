@@ -89,7 +89,7 @@ export function listMemoryWarnings(
 export function fileSizes(text: string, before: Sizes): Sizes {
   // PowerShell may turn commas into spaces, but the word after a bare number is its unit.
   const sizes = text.split(/,|(?<!\b\d+) /).map((one): Sizes[number] => {
-    if (/^[A-Z]\w*$/i.test(one)) return { type: one };
+    if (/^[A-Z][\w-]*$/i.test(one)) return { type: one };
     const bytes = parseSize(one, 1000) ?? 0;
     if (bytes > 0) return { bytes };
     throw new InvalidArgumentError('Write it as 15GiB, 4.5GB, bytes, or a type such as Q4_K_M.');

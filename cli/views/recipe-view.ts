@@ -47,7 +47,8 @@ export function renderRecipes(recipes: readonly RecipeListing[]): string[] {
     '',
     'TYPE_R     refined: less error with the same types and size',
     "TYPE_MIX   that type's size, with each tensor's type found by a search",
-    'TYPE_MIXR  both, as --best makes it',
+    'TYPE-MR    both; the default download of a release',
+    'TYPE_MIXR  both, with scaled channels, as --best makes it',
   ];
 }
 

@@ -52,7 +52,7 @@ test('the model card names the GPU, and recommends neither -ngl nor --cpu-moe', 
   const card = read('README.md').toString();
   expect(card).toContain('MIX** was made for a graphics card with 8 GB of VRAM.');
   expect(card.match(/\| 8 GB \| `-c 512` \|/g)).toHaveLength(2);
-  expect(card.match(/.*(-ngl|--cpu-moe).*/g)).toEqual([expect.stringContaining('Do not add')]);
+  expect(card.match(/.*(-ngl|--cpu-moe).*/g)).toEqual([expect.stringContaining('Leave out')]);
 });
 
 test('repeating the mix without --vram names the missing options', async () => {
@@ -72,5 +72,5 @@ test('an earlier mix keeps its --vram when a new one is given, and the release r
 test('--overwrite without --vram clears the recorded value', async () => {
   await mustRunQuantd(release(...MIX, '--overwrite'));
   expect(readGpus()).toEqual({});
-  expect(read('README.md').toString()).toContain('-ngl 999');
+  expect(read('README.md').toString()).not.toContain('On a graphics card');
 });

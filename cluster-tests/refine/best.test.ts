@@ -119,7 +119,10 @@ test('a cluster makes the same file in one window, and its release reproduces', 
   expect(contribution?.quantizing).toBeGreaterThan(0.9);
   expect(eventsOf(alone, 'done')[0]).not.toHaveProperty('contribution');
   const folder = at('release', 'm-GGUF');
-  expect(digestsOf(folder)).toEqual(digestsOf(at('alone')));
+  expect(Object.fromEntries(digestsOf(folder))).toEqual({
+    ...Object.fromEntries(digestsOf(at('alone'))),
+    'm-Q4_K_M-MR.gguf': expect.any(String),
+  });
   const { lock } = lockFile.parse(
     JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')),
   );
@@ -207,7 +210,7 @@ test('a streamed source is downloaded twice', async () => {
 test('heads that are rounded together have the pinned bytes, and their release verifies', async () => {
   const source = 'fixtures/published/llama3';
   const release = (out: string): string[] =>
-    args('release', out, ...BEST, '--keep-moments').with(1, source);
+    args('release', out, '--type', 'Q4_K_M_MIXR', ...TEXT, '--keep-moments').with(1, source);
   await run(release('heads'), 'heads-data');
   const folder = at('heads', 'm-GGUF');
   expect(digestsOf(folder).get(FILE)).toBe(
@@ -234,7 +237,7 @@ test('a wide down projection is split into spans, and its release verifies', asy
     ...{ headDim: 32, globalHeadDim: 32, keysAreValues: false },
   });
   const release = (out: string, ...more: string[]): string[] =>
-    args('release', out, ...BEST, ...more).with(1, source);
+    args('release', out, '--type', 'Q4_K_M_MIXR', ...TEXT, ...more).with(1, source);
   await run(release('wide', '--keep-moments'), 'wide-data');
   const folder = at('wide', 'm-GGUF');
   expect(digestsOf(folder).get(FILE)).toBe(

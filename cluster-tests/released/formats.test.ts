@@ -43,7 +43,7 @@ const FORMATS: [string, z.ZodType, number, { number: number; fields: string }][]
     { number: 1, fields: '83e1e6b596be' },
   ],
   ['request of a run record', runRequest, RECORD_VERSION, { number: 6, fields: '04123dff199e' }],
-  ['spread record', spreadState, SPREAD_STATE_VERSION, { number: 1, fields: '3ef3503ccf9e' }],
+  ['spread record', spreadState, SPREAD_STATE_VERSION, { number: 2, fields: '9123a52a7c94' }],
   ['cluster file', clusterFile, CLUSTER_FILE_VERSION, { number: 1, fields: 'd0f09974512d' }],
   ['limits', limitsFile, LIMITS_FILE_VERSION, { number: 1, fields: '9939ebda0537' }],
 ];

@@ -83,7 +83,7 @@ test.skipIf(cannotMount || isLeftToSoak('the default release in batches'))(
   { tags: ['soak'], timeout: TIMEOUT_MS },
   async () => {
     await publishTwice([], runWithKills);
-    expect([...me.files('me/parts').keys()]).toContain('tiny-Q4_K_M-MIXR.gguf');
+    expect([...me.files('me/parts').keys()]).toContain('tiny-Q4_K_M-MR.gguf');
     await verifyEachCommit();
     await me.run(['reproduce', 'me/parts', '--out', me.at('rebuilt')]);
   },

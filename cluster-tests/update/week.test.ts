@@ -80,9 +80,7 @@ test("verify by name compares the hub's digests, and reads the files only with -
 
 test('release counts the files on the hub as present', async () => {
   const before = me.lock(REPOSITORY);
-  const events = await me.run(
-    release('--type', 'Q5_0', '--by', 'Me', '--size', 'Q4_K_M', '--best'),
-  );
+  const events = await me.run(release('--type', 'Q5_0_MIXR,Q4_K_M_MIXR', '--by', 'Me'));
   expect(findEvents(events, 'output').map(({ file }) => file)).toEqual(['tiny-Q5_0_MIXR.gguf']);
   await me.run(['publish', folder(), '--yes']);
   expect(me.lastTitle).toBe('Add Q5_0_MIXR');
@@ -119,7 +117,7 @@ test('a new template changes only headers, of local files and of those on the hu
     expect(Buffer.from(me.files(REPOSITORY).get(file) ?? []).includes('Be thorough')).toBe(true);
   expect(ggufsIn(folder())).toEqual(['tiny-Q5_0_MIXR.gguf']);
   expect(me.lastTitle).toMatch(
-    /^Update the headers, with the same tensors; follow test-org\/tiny@/,
+    /^Update the chat template, with the same tensors; follow test-org\/tiny@/,
   );
   await me.run(['verify', REPOSITORY, '--download']);
   await me.run(['verify', folder()]);

@@ -25,6 +25,8 @@ export const fileScore = z.strictObject({
   all: figures,
   /** `kind` is one of `textKinds`, or the base name of a text of the user. */
   kinds: z.array(figures.extend({ kind: z.string().min(1).max(255) })).max(256),
+  /** In a release, for a file whose name ends in -MR: `all.kld` of its plain type, which is no smaller. */
+  plainKld: figure.optional(),
 });
 
 /** A tensor whose activations are too large for its type. */

@@ -122,6 +122,17 @@ const cardMeasurements = z.strictObject({
   perplexity: z.strictObject({ value: z.number(), error: z.number() }).optional(),
 });
 
+/** The groups of header keys that change how a model answers. */
+export const HEADER_PARTS = ['template', 'tokenizer', 'settings', 'sampling'] as const;
+
+const lockedChange = z.strictObject({
+  /** In UTC. */
+  date: z.iso.date(),
+  /** The types and companion files that got other tensors. */
+  tensors: z.union([z.literal('all'), z.array(text)]).optional(),
+  headers: z.array(z.enum(HEADER_PARTS)).optional(),
+});
+
 const pureLock = z.strictObject({
   schema: z.number().int().min(1).max(LOCK_SCHEMA),
   quantd: text,
@@ -185,6 +196,8 @@ const pureLock = z.strictObject({
   earlier: z
     .array(z.strictObject({ quantd: z.string().max(64), outputs: z.array(inside) }))
     .optional(),
+  /** The changes since the first upload that call for a new download, the oldest first. Since format 10. */
+  changes: z.array(lockedChange).optional(),
   /** The number of other keys that had reproduced any output, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */
@@ -249,6 +262,8 @@ export type AttestationLine = z.infer<typeof attestationLine>;
 export type CardMeasurements = z.infer<typeof cardMeasurements>;
 export type LockedText = z.infer<typeof lockedText>;
 export type LockedCalibration = z.infer<typeof lockedCalibration>;
+export type HeaderPart = (typeof HEADER_PARTS)[number];
+export type LockedChange = z.infer<typeof lockedChange>;
 export type LockedGram = z.infer<typeof lockedGram>;
 export type LockedOutput = z.infer<typeof lockedOutput>;
 export type PureLock = z.infer<typeof pureLock>;

@@ -14,7 +14,7 @@ import { storedRecipe, upgradeRecipe } from './upgrade-recipe.ts';
 export const SPREAD_STATE_FILE = '.quantd/spread.json';
 /** In the `--out` of `quantize`, which several models share. */
 export const modelStateFile = (model: string): string => `.quantd/spread-${model}.json`;
-export const SPREAD_STATE_VERSION = 2;
+export const SPREAD_STATE_VERSION = 3;
 
 const sha256 = z.string().regex(/^[0-9a-f]{64}$/);
 const count = z.number().int().min(0);
@@ -74,9 +74,9 @@ export const spreadState = z.strictObject({
   collected: z.strictObject({ delivery, makers }).optional(),
 });
 
-/** Version 1 differs only in the version of its recipe. */
+/** Version 1 differs only in the version of its recipe, and neither it nor version 2 has `plainKld`. */
 const storedState = spreadState.extend({
-  v: z.literal([1, SPREAD_STATE_VERSION]),
+  v: z.literal([1, 2, SPREAD_STATE_VERSION]),
   collected: z
     .strictObject({
       delivery: delivery.extend({ recipe: storedRecipe.transform(upgradeRecipe).optional() }),

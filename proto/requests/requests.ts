@@ -144,7 +144,9 @@ const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
 const mix = z.strictObject({
   /** Whether it is also scaled and refined. */
   refine: z.literal(true).optional(),
-  /** Whether it gets a name that llama.cpp and Ollama fetch without a tag. Needs `refine`. */
+  /** Leaves its channels as they are, and names it `-MR`, which the tag of its plain type finds. Needs `refine`. */
+  unscaled: z.literal(true).optional(),
+  /** Names it `-MIXR`, as version 0.10 named the default download of a release. Needs `refine`. */
   isDefault: z.literal(true).optional(),
 });
 /** One pool of free RAM or VRAM, which must also hold this many tokens of context. */
@@ -177,7 +179,7 @@ const chatTemplate = z.string().min(1).max(CHAT_TEMPLATE_CHARACTERS_MAX);
 export const quantizeRequest = z.strictObject({
   ...common,
   kind: z.literal('quantize'),
-  /** Names of ftypes, also with _R, _MIX or _MIXR; one output for each, after those of the recipe. */
+  /** Names of ftypes, also with _R, _MIX, _MIXR or -MR; one output for each, after those of the recipe. */
   types: z.array(text).max(TYPES_MAX).default([]),
   /** The best mix of each size is searched for, and becomes an output of the recipe. */
   sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),

@@ -220,7 +220,7 @@ function outputOf(
   costs: readonly Costs[],
   chosen: readonly number[],
 ): RecipeOutput {
-  const { name, ftype, free, fixed, refine } = target;
+  const { name, ftype, free, fixed, scale, refine } = target;
   const patternOf = (tensor: string): string => `^${tensor.replaceAll('.', '\\.')}$`;
   const searched = free.map(({ tensor, isGuarded }, at): TensorType => {
     const { label = '', choices = [] } = costs[at] ?? {};
@@ -245,6 +245,6 @@ function outputOf(
     return { pattern: patternOf(tensor), type, why: 'not searched: as in the ordinary type' };
   });
   const options = { ...defaultOptions, tensorTypes: [...searched, ...others] };
-  const steps = { searched: true, ...(refine && { scale: true, refine }) };
+  const steps = { searched: true, ...(scale && { scale }), ...(refine && { refine }) };
   return { name, ftype, options, weighsEmbeddings: true, ...steps };
 }

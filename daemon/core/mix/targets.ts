@@ -25,7 +25,8 @@ import type { Forward } from '../models/forward.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
-import { DEFAULT_SUFFIX, type Ftype, parseFtype } from '../recipe/ftypes.ts';
+import { suffixOf } from '../recipe/best.ts';
+import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import type { Steps } from '../recipe/steps.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
@@ -62,8 +63,9 @@ export interface Target {
   readonly ftype: Ftype;
   /** The largest one that is no larger. */
   readonly plain: Ftype;
-  /** Whether it is also scaled and refined. */
   readonly refine: boolean;
+  /** Whether its channels are scaled; only a refined mix's can be. */
+  readonly scale: boolean;
   /** The total size of its files. */
   readonly bytes: number;
   /** The card that it is made for. */
@@ -193,7 +195,7 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
     return { asked: bytes, below, notices: roomy };
   }
   // Steps add keys to the header, which must not cost a file with kept types one of them.
-  const steps = { refine: size.refine, scale: keepsTypes(size) };
+  const steps = { refine: size.refine, scale: keepsTypes(size) && !size.unscaled };
   const asked = 'type' in size ? ordinaryOf(size.type, mixing, steps).bytes : size.bytes;
   const below = bySize.find(({ bytes }) => bytes <= asked);
   if (below === undefined) {
@@ -243,6 +245,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     ftype,
     plain: 'type' in size ? ftype : below.ftype,
     refine,
+    scale: refine && !size.unscaled,
     bytes,
     gpu,
     gpuLimit: 'vramBytes' in size ? size : cardLimit,
@@ -251,11 +254,6 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     ...tensors,
     timeMax: timeLimit(rival, { bytes, shares, ...tensors }, active),
   };
-}
-
-function suffixOf({ refine, isDefault }: MixSize): string {
-  if (!refine) return '_MIX';
-  return isDefault ? DEFAULT_SUFFIX : '_MIXR';
 }
 
 type Tensors = Pick<Target, 'free' | 'fixed'>;

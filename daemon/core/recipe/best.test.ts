@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
-import { type ModelSizes, withImplied, withUsefulPreset } from './best.ts';
+import {
+  findDefaultFile,
+  type ModelSizes,
+  nameOfSize,
+  withDefaultFile,
+  withImplied,
+  withUsefulPreset,
+} from './best.ts';
 import { completeRequest } from './complete-request.ts';
 
 const requestOf = (fields: object) =>
@@ -26,16 +33,43 @@ function expanded(fields: object, bytes: Record<string, number> = WIDE) {
   return { types, sizes };
 }
 const best = (...types: string[]) => types.map((type) => ({ type, refine: true }));
-const DEFAULT = { type: 'Q4_K_M', refine: true, isDefault: true };
+const DEFAULT = [{ type: 'Q4_K_M', refine: true, unscaled: true }, ...best('Q4_K_M')];
 
 test('--best without a size makes a range of sizes, skipping near duplicates', () => {
   expect(expanded({ best: true })).toEqual({
     types: ['Q8_0'],
-    sizes: [...best('Q6_K', 'Q5_K_M'), DEFAULT, ...best('IQ4_XS', 'Q3_K_M', 'Q2_K', 'IQ2_M')],
+    sizes: [...best('Q6_K', 'Q5_K_M'), ...DEFAULT, ...best('IQ4_XS', 'Q3_K_M', 'Q2_K', 'IQ2_M')],
   });
   const flat = { Q8_0: 1210, Q6_K: 1204, Q5_K_M: 1172, Q4_K_M: 1162, Q3_K_M: 1150, Q2_K: 1147 };
-  expect(expanded({ best: true }, { ...flat, IQ4_XS: 1160, IQ2_M: 1145 }).sizes).toEqual([DEFAULT]);
-  expect(expanded({ best: true, types: ['q4_k_m-mixr'] }).sizes).toEqual([DEFAULT]);
+  expect(expanded({ best: true }, { ...flat, IQ4_XS: 1160, IQ2_M: 1145 }).sizes).toEqual(DEFAULT);
+});
+
+test('a dash before the suffix keeps its meaning with --best', () => {
+  expect(expanded({ best: true, types: ['q4_k_m-mr', 'q4_k_m-mixr'] }).sizes).toEqual([
+    { type: 'Q4_K_M', refine: true, unscaled: true },
+    { type: 'Q4_K_M', refine: true, isDefault: true },
+  ]);
+});
+
+const stated = (name: string) => ({ plain: { recipe: 6, output: [{ name, ftype: 'Q4_K_M' }] } });
+
+test.each([
+  [{ sizes: best('Q3_K_M', 'Q4_K_M') }, 'Q3_K_M_MIXR Q4_K_M-MR Q4_K_M_MIXR'],
+  [{ sizes: DEFAULT }, 'Q4_K_M-MR Q4_K_M_MIXR'],
+  [{ sizes: DEFAULT.slice(0, 1) }, 'Q4_K_M-MR'],
+  [{ sizes: best('Q4_K_M'), recipe: stated('Q4_K_M-MR') }, 'Q4_K_M-MR Q4_K_M_MIXR'],
+  [{ sizes: best('Q3_K_M') }, 'Q3_K_M_MIXR'],
+  [{ sizes: best('Q4_K_M'), best: undefined }, 'Q4_K_M_MIXR'],
+  [{ sizes: DEFAULT, types: ['Q4_K'] }, 'Q4_K_M_MIXR'],
+  [{ sizes: DEFAULT, recipe: stated('Q4_K_M-MIXR') }, 'Q4_K_M-MIXR'],
+])('a release with a best Q4_K_M has one file with that tag: %j', (fields, names) => {
+  const { sizes } = withDefaultFile(requestOf({ best: true, ...fields }));
+  expect(sizes?.map(nameOfSize).join(' ')).toBe(names);
+});
+
+test('the default download is the first file that has the tag before a dash or a dot', () => {
+  expect(findDefaultFile(['Q4_K_M_MIXR', 'Q4_K_M', 'Q4_K_M-MR'])).toBe('Q4_K_M-MR');
+  expect(findDefaultFile(['Q4_K_M_MIXR', 'Q4_K_M_R', 'Q8_0'])).toBeUndefined();
 });
 
 test('a release keeps its default calibration only below 6 bits, and where it can calibrate', () => {

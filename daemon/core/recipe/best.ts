@@ -6,6 +6,7 @@
  * The rest of a run sees only sizes, outputs with their steps, and a calibration that something needs.
  */
 
+import { recipeFile } from '../../../proto/formats/recipe-file.ts';
 import {
   isMemoryLimit,
   type MemoryLimit,
@@ -14,11 +15,23 @@ import {
 } from '../../../proto/requests/requests.ts';
 import { blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { canonicalJson } from '../ids/canonical.ts';
-import { DEFAULT_SUFFIX, type Ftype, parseTypeName, type TypeName } from './ftypes.ts';
+import {
+  type Ftype,
+  OLD_DEFAULT_SUFFIX,
+  parseFtype,
+  parseTypeName,
+  type TypeName,
+  UNSCALED_SUFFIX,
+} from './ftypes.ts';
 import { type RecipeOutput, usesImatrix } from './recipe.ts';
 
 // `llama-cli -hf` and Ollama take this type unless they are told otherwise, so it is always made.
-const DEFAULT_TYPE = 'Q4_K_M';
+export const DEFAULT_TYPE = 'Q4_K_M';
+/**
+ * What the best file of that type stands for in a release. The first is the default download. The scaled one stays
+ * beside it, since scaling gains more than 5 % in llama.cpp (docs/internals/settings.md).
+ */
+export const DEFAULT_FILES: readonly string[] = ['Q4_K_M-MR', 'Q4_K_M_MIXR'];
 // Of two types with nearly the same size, the earlier one is made.
 const LADDER = [DEFAULT_TYPE, 'Q6_K', 'Q5_K_M', 'Q3_K_M', 'Q2_K', 'IQ4_XS', 'IQ2_M'];
 const PLAIN = ['Q8_0'];
@@ -101,8 +114,8 @@ function expandBest(request: QuantizeRequest, model: ModelSizes): Implied {
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);
   if (!best && !isBlocked) return { request, notices: [] };
   if (hasOnlySizes && sizes.length === 0) {
-    const ladder = ladderOf(model).map((type) =>
-      bestOf(type === DEFAULT_TYPE ? { type, isDefault: true } : { type }),
+    const ladder = ladderOf(model).flatMap((type) =>
+      type === DEFAULT_TYPE ? DEFAULT_FILES.map(bestOfName) : bestOf({ type }),
     );
     return { request: { ...request, types: PLAIN, sizes: ladder }, notices: [] };
   }
@@ -127,9 +140,62 @@ function expandBest(request: QuantizeRequest, model: ModelSizes): Implied {
 }
 
 function sizeOf({ name, ftype }: TypeName): MixSize {
-  return name.endsWith(DEFAULT_SUFFIX)
-    ? { type: ftype.name, isDefault: true }
-    : { type: ftype.name };
+  return {
+    type: ftype.name,
+    ...(name.endsWith(UNSCALED_SUFFIX) && { unscaled: true }),
+    ...(name.endsWith(OLD_DEFAULT_SUFFIX) && { isDefault: true }),
+  };
+}
+
+function bestOfName(name: string): MixSize {
+  return bestOf(sizeOf(parseTypeName(name)));
+}
+
+/** The inverse of `sizeOf`. */
+export function suffixOf({ refine, unscaled, isDefault }: MixSize): string {
+  if (!refine) return '_MIX';
+  if (unscaled) return UNSCALED_SUFFIX;
+  return isDefault ? OLD_DEFAULT_SUFFIX : '_MIXR';
+}
+
+/** Undefined if its name depends on the model. */
+export function nameOfSize(size: MixSize): string | undefined {
+  return 'type' in size ? parseFtype(size.type).name + suffixOf(size) : undefined;
+}
+
+/** The name among these that llama.cpp and Ollama download by default. */
+export function findDefaultFile(names: readonly string[]): string | undefined {
+  // llama.cpp takes the first file in the listing, where a dash comes before a dot.
+  const tagged = names.filter((name) => `${name.toUpperCase()}-`.startsWith(`${DEFAULT_TYPE}-`));
+  return tagged
+    .map((name) => `${name}.`)
+    .toSorted()[0]
+    ?.slice(0, -1);
+}
+
+/**
+ * Gives a release with a best Q4_K_M its default download, unless another file has that tag.
+ * @param request as `withImplied` returns it, with the outputs that the release keeps and the content of its recipe
+ */
+export function withDefaultFile(request: QuantizeRequest): QuantizeRequest {
+  const { best, types, recipe, sizes = [] } = request;
+  const scaled = `${DEFAULT_TYPE}_MIXR`;
+  if (!best || !sizes.some((size) => nameOfSize(size) === scaled)) return request;
+  const stated = recipe && 'plain' in recipe ? recipeFile.parse(recipe.plain).output : [];
+  const others = [
+    ...types.map((type) => parseTypeName(type).name),
+    ...stated.map(({ name, ftype }) => name ?? ftype),
+    ...sizes.flatMap((size) => nameOfSize(size) ?? []),
+  ];
+  const taken = findDefaultFile(others.filter((name) => !DEFAULT_FILES.includes(name)));
+  const isOld = taken === DEFAULT_TYPE + OLD_DEFAULT_SUFFIX;
+  const names = taken === undefined ? DEFAULT_FILES : [isOld ? taken : scaled];
+  const wanted = sizes.flatMap((size) => {
+    const name = nameOfSize(size) ?? '';
+    if (name === scaled) return names.map(bestOfName);
+    return [...DEFAULT_FILES, ...names].includes(name) ? [] : size;
+  });
+  return { ...request, sizes: wanted };
 }
 
 /** Neither an imatrix, a search nor refining improves these. */

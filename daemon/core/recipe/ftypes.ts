@@ -134,8 +134,17 @@ export function parseFtype(text: string): Ftype {
   throw new FaultError(recipeFaults.unknownFtype, { why: explainUnknown(text, names) });
 }
 
-/** `_MIXR` for a file that llama.cpp and Ollama take for its plain type: they look for the type before a dot or a dash. */
-export const DEFAULT_SUFFIX = '-MIXR';
+/**
+ * A refined mix that is not scaled. llama.cpp and Ollama take it for its plain type, since they look for the type
+ * before a dot or a dash, so LoRA adapters of the original must fit it.
+ */
+export const UNSCALED_SUFFIX = '-MR';
+/** `_MIXR` with such a dash. Releases of version 0.10 have it. */
+export const OLD_DEFAULT_SUFFIX = '-MIXR';
+/** The suffix of any mix. */
+export const MIX_SUFFIX: RegExp = /(?:_MIXR?|-MIXR|-MR)$/;
+/** The suffix of a mix that is refined too. */
+export const BEST_SUFFIX: RegExp = /(?:[_-]MIXR|-MR)$/;
 
 /** The end of a file's name: an ftype, and what its suffix says. */
 export interface TypeName {
@@ -148,9 +157,9 @@ export interface TypeName {
 
 /** @throws FaultError unknownFtype */
 export function parseTypeName(text: string): TypeName {
-  const [, base = text, found = ''] = /^(.+)(_MIXR?|-MIXR|_R)$/i.exec(text) ?? [];
+  const [, base = text, found = ''] = /^(.+)(_MIXR?|-MIXR|-MR|_R)$/i.exec(text) ?? [];
   const [ftype, suffix] = [parseFtype(base), found.toUpperCase()];
-  const [isMix, refine] = [suffix.includes('MIX'), suffix.endsWith('R')];
+  const [isMix, refine] = [MIX_SUFFIX.test(suffix), suffix.endsWith('R')];
   return { name: ftype.name + suffix, ftype, isMix, refine };
 }
 

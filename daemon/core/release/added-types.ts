@@ -12,7 +12,7 @@ import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { mmprojFile } from '../plan/mmproj.ts';
 import { withMixSizes } from '../recipe/best.ts';
-import { parseTypeName } from '../recipe/ftypes.ts';
+import { MIX_SUFFIX, parseTypeName } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card/card-rows.ts';
 import { makeFaults } from './make-faults.ts';
@@ -27,7 +27,7 @@ interface Existing {
 }
 
 const isMixOf = (name: string, type: string): boolean =>
-  name.startsWith(type) && /^[_-]MIXR?$/.test(name.slice(type.length));
+  name !== type && name.replace(MIX_SUFFIX, '') === type;
 
 /**
  * @param asked with the content of its recipe, not a file

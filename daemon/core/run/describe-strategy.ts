@@ -15,12 +15,12 @@ import type { RunSpec } from './run-spec.ts';
 import { longestPass } from './run-spec.ts';
 import type { Strategy } from './strategy.ts';
 import { comparesPlainTypes } from './strategy.ts';
-import { listPooled, listSweeps, type StreamPlan } from './stream-plan.ts';
+import { countDownloads, listPooled, listSweeps, type StreamPlan } from './stream-plan.ts';
 
 export function describeStream(spec: RunSpec, stream: StreamPlan): EstimatedStream {
   const ratio = stream.downloadBytes / stream.fileBytes;
   return {
-    downloads: stream.homes?.holdsSource ? 1 : listSweeps(spec).length,
+    downloads: stream.homes?.holdsSource ? 1 : countDownloads(spec),
     downloadRatio: Math.round(10 * ratio) / 10,
     sourceBytes: stream.peakBytes,
     pooledBytes: stream.homes && totalBytes(listPooled(stream)),

@@ -6,6 +6,7 @@
 
 import type { CalibrationRequest, MixSize } from '../../../proto/requests/requests.ts';
 import type { Importance } from '../importance/importance.ts';
+import { UNSCALED_SUFFIX } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { plainTwin } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
@@ -65,8 +66,9 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const scoring = outputs.isImproved ? IMPROVED_SCORE : PLAIN_SCORE;
   const expected = yield* expectOutputs(outputs, source, importance);
   const scoreChunks = isScored ? quantize?.scoreChunks : undefined;
-  // A release has a plain type of its own.
-  const isCompared = scoreChunks !== undefined && !destination.isRelease;
+  const compared = destination.isRelease
+    ? plainTypesOfRelease(expected)
+    : [...plainTypesOf(expected), ...plainLayout(outputs)];
   const hasShortPass = !!quantize?.sizes && !!quantize.calibration;
   const isAdaptive = quantize?.calibration?.minExpertTokens !== undefined;
   const passes = quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {};
@@ -86,7 +88,7 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
     passes: probe ? { ...passes, calibration: probe } : passes,
     scoreChunks,
     scoring,
-    plainTypes: new Map(isCompared ? [...plainTypesOf(expected), ...plainLayout(outputs)] : []),
+    plainTypes: new Map(scoreChunks === undefined ? [] : compared),
     keepsOutputsRemote: quantize?.assembly === 'left',
   };
 }
@@ -100,6 +102,13 @@ function plainTypesOf({ search, mixes }: ExpectedOutputs): Map<string, RecipeOut
   );
 }
 
+/** Only the default download is compared, for the model card. A reproduction has it in its recipe. */
+function plainTypesOfRelease({ named, mixes }: ExpectedOutputs): [string, RecipeOutput][] {
+  return [...named, ...mixes.flat()]
+    .filter(({ name, ftype }) => name === ftype.name + UNSCALED_SUFFIX)
+    .map(({ name, ftype }) => [name, { name: ftype.name, ftype, options: defaultOptions }]);
+}
+
 function plainLayout({ request, stated }: Outputs): [string, RecipeOutput][] {
   if (request.kind !== 'quantize' || request.like === undefined) return [];
   return stated.flatMap((output) => (output.scale ? [[output.name, plainTwin(output)]] : []));
@@ -109,6 +118,11 @@ function plainLayout({ request, stated }: Outputs): [string, RecipeOutput][] {
 export function longestPass({ passes, scoreChunks }: RunSpec): PassSpec | undefined {
   const score = scoreChunks === undefined ? undefined : passes.score;
   return score ?? passes.search ?? passes.calibration;
+}
+
+/** A release signs the score of its plain type, so it must not depend on the disks whether there is one. */
+export function mustCompare({ isRelease, plainTypes }: RunSpec): boolean {
+  return isRelease && plainTypes.size > 0;
 }
 
 export function isStreamAsked({ request }: RunSpec): boolean {

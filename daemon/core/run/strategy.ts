@@ -42,7 +42,7 @@ import {
   secondWindowBytes,
 } from './pipelining.ts';
 import type { RunSpec } from './run-spec.ts';
-import { isStreamAsked, longestPass } from './run-spec.ts';
+import { isStreamAsked, longestPass, mustCompare } from './run-spec.ts';
 import { planStream, type StreamPlan } from './stream-plan.ts';
 import { fitsBesideOutputs, listWindowSizes, remoteOutputBytes } from './window-size.ts';
 import { ALL_LAYERS, joinWindows, type LayerWindow } from './windows.ts';
@@ -158,8 +158,9 @@ export function whyNotStreamed(run: RunConditions): string | undefined {
   return run.spec.request.keepSource ? '--keep-source keeps all of it' : whyOneWindow(run);
 }
 
-/** Comparing a mix with its plain type takes one more sweep, which is not worth another download. */
+/** Comparing a mix with its plain type takes one more sweep, which only a release pays for with another download. */
 export function comparesPlainTypes(spec: RunSpec, { stream }: Strategy): boolean {
+  if (mustCompare(spec)) return true;
   return spec.plainTypes.size > 0 && (stream === undefined || stream.homes?.holdsSource === true);
 }
 

@@ -21,7 +21,7 @@ import {
 } from './home-plan.ts';
 import { canPipeline, listPipelinedSizes, secondWindowBytes } from './pipelining.ts';
 import type { RunSpec } from './run-spec.ts';
-import { isStreamAsked } from './run-spec.ts';
+import { isStreamAsked, mustCompare } from './run-spec.ts';
 import type { Segment } from './segments.ts';
 import { cutSegments, type SegmentsByFile } from './segments.ts';
 import { planSweep, type StreamState, type SweepPlan, type SweepSpace } from './sweep-plan.ts';
@@ -71,6 +71,11 @@ const EXTRA_DOWNLOAD_MAX = 0.05;
 /** A search needs its probes before any block of a mix can be made. */
 export function listSweeps({ sizes }: RunSpec): SweepPurpose[] {
   return sizes.length === 0 ? ['outputs'] : ['search', 'outputs'];
+}
+
+/** How often a stream downloads its source, unless a cluster holds it. */
+export function countDownloads(spec: RunSpec): number {
+  return listSweeps(spec).length + Number(mustCompare(spec));
 }
 
 export function planStream(run: RunConditions, smallest: readonly LayerWindow[]): StreamPlan {
@@ -138,9 +143,9 @@ function poolDisks(run: RunConditions, layout: StreamLayout): StreamLayout {
   const { spec, disks, begun } = run;
   const { homes, windows, work } = layout;
   if (homes === undefined || !keepsLayers(spec) || listSweeps(spec).length === 1) return layout;
-  const bytes = plainTypesBytes(spec, windows) + secondWindowBytes(spec, homes, windows).plainTypes;
-  const plainTypes = { name: 'trials', bytes, disk: disks.out };
-  const whole = { ...layout, work: [...work, plainTypes] };
+  const whole = mustCompare(spec)
+    ? layout
+    : { ...layout, work: [...work, trialsPart(run, homes, windows)] };
   if (begun.homes !== undefined) return homes.holdsSource ? whole : layout;
   const ownBytes = findSweepSpace(whole, disks, 'search').keptBytes;
   const excessBytes = (plan: HomePlan): number => {
@@ -153,6 +158,15 @@ function poolDisks(run: RunConditions, layout: StreamLayout): StreamLayout {
   const wantedBytes =
     unpooledBytes({ ...layout, homes: pooled }) + largestWindowBytes(windows) - ownBytes;
   return { ...layout, homes: pooled, shortfallBytes: findShortfall(spec, pooled, wantedBytes) };
+}
+
+function trialsPart(
+  { spec, disks }: RunConditions,
+  homes: HomePlan | undefined,
+  windows: readonly LayerWindow[],
+): WrittenPart {
+  const bytes = plainTypesBytes(spec, windows) + secondWindowBytes(spec, homes, windows).plainTypes;
+  return { name: 'trials', bytes, disk: disks.out };
 }
 
 /** The space for the layers of one window that come here if their keepers are lost. */
@@ -200,6 +214,7 @@ function layOutStream(
   const work = [
     { name: 'sums', bytes: windowedBytes(spec, windows, machines) + second.sums, disk: disks.data },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: disks.out },
+    ...(mustCompare(spec) ? [trialsPart(run, chosen.homes, windows)] : []),
   ];
   const segments = cutSegments(windows, weights.files);
   return {
@@ -242,10 +257,11 @@ function predict(run: RunConditions, layout: StreamLayout): StreamPlan {
   const excessBytes = peakBytes - (outputs.disk?.id === data?.id ? outputs.bytes : 0);
   const lastPeakBytes = simulate(run, { ...layout, keepsSegments: false }).at(-1)?.peakBytes ?? 0;
   const bytes = Math.min(missingBytes, Math.max(lastPeakBytes, excessBytes));
+  const trialBytes = mustCompare(run.spec) && !layout.homes?.holdsSource ? layout.fileBytes : 0;
   return {
     ...layout,
     temporary: [{ name: 'download', bytes, disk: data }, ...layout.work],
     peakBytes: Math.min(missingBytes, peakBytes),
-    downloadBytes: sweeps.reduce((sum, sweep) => sum + sweep.downloadBytes, 0),
+    downloadBytes: sweeps.reduce((sum, sweep) => sum + sweep.downloadBytes, trialBytes),
   };
 }

@@ -9,6 +9,7 @@ import {
   type PureLock,
 } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { withDefaultFile } from '../../core/recipe/best.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
@@ -60,10 +61,10 @@ export async function joinExisting(
 }> {
   const { openRelease, clock } = ports;
   const folder = await asFinding([], () => openRelease(outDir));
-  if (folder === undefined) return { request: withLayout(asked, []) };
+  if (folder === undefined) return { request: withLayout(withDefaultFile(asked), []) };
   const here = await folder.list();
   const found = await readExistingLock(folder);
-  if (found === undefined) return { request: withLayout(asked, here) };
+  if (found === undefined) return { request: withLayout(withDefaultFile(asked), here) };
   const unread = { network: undefined, clock };
   const left = await asFinding([], () => readRemoteOutputs(folder, unread, found));
   const all = [...here, ...(left ?? []).map(({ output }) => output)];
@@ -81,7 +82,7 @@ export async function joinExisting(
     const text = `the release keeps ${kept.join(', ')}; quantd update --remove removes a type`;
     report({ type: 'notice', text });
   }
-  const joined = { request, lockFile: found, here: files };
+  const joined = { request: withDefaultFile(request), lockFile: found, here: files };
   if (record === undefined || uploaded.length === 0 || asked.overwrite || replaceTypes)
     return joined;
   const hub = await openHubRelease(

@@ -16,9 +16,7 @@ import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
-import { rowsOf } from '../../core/release/card/card-rows.ts';
 import { REBUILT_FILE } from '../../core/release/claims.ts';
-import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
 import { GIT_ATTRIBUTES } from '../../core/release/large-files.ts';
 import { measuredOf, pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
@@ -38,7 +36,7 @@ import { Progress } from '../shared/progress.ts';
 import { repositoryOf } from '../shared/source-origin.ts';
 import type { AttestationLog } from './attestation-log.ts';
 import { keepMeasurement, type Measurement, putEarlierLocks } from './carry/carried-inputs.ts';
-import type { CarriedOutputs } from './carry/carried-outputs.ts';
+import type { CarriedOutputs, PlannedHeader } from './carry/carried-outputs.ts';
 import { digestTensors } from './digest-tensors.ts';
 import { DigestedFolder } from './digested-folder.ts';
 import { type LockedHead, makeHead, type PlannedHead } from './draft-head.ts';
@@ -48,6 +46,7 @@ import { readRepositoryRecord } from './hub-release.ts';
 import { followedSource, rememberSource } from './origin.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims } from './rebuilders.ts';
+import { recordChanges } from './record-changes.ts';
 import { putCard, readSourceCard } from './release-card.ts';
 import { recordGpus } from './release-gpu.ts';
 import type { ReleaseInputs } from './release-inputs.ts';
@@ -103,6 +102,7 @@ export class ReleaseWriter {
   readonly #ports: ReleasePorts;
   readonly #folder: DigestedFolder;
   readonly #self: PeerId;
+  #headers: readonly PlannedHeader[] = [];
 
   constructor(parts: ReleaseParts, made: Made | undefined, making: Making, ports: ReleasePorts) {
     this.#parts = parts;
@@ -126,8 +126,9 @@ export class ReleaseWriter {
     lock.mtp = head?.source ?? (outputs.some(this.#isHead) ? this.#existing?.mtp : undefined);
     lock.earlier = carried && (await putEarlierLocks(carried, lock.quantd, folder));
     await this.#addScores(lock);
-    for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name)))
-      report({ type: 'notice', text });
+    const before = { outDir, existing: this.#existing, headers: this.#headers };
+    lock.changes =
+      this.#making.previous?.changes ?? (await recordChanges(lock, before, this.#ports));
     const offloaded = await this.#gatherComparisons(lock);
     const card = await this.#putCard(lock, licenseFile, offloaded);
     await putOllama(described.model, { folder, report }, this.#ports);
@@ -169,6 +170,7 @@ export class ReleaseWriter {
     const { report, drain } = this.#making;
     const importance = this.#made?.result.imatrix.importance;
     const headers = await carried.planHeaders(described, optionsOf(this.#request), importance);
+    this.#headers = headers;
     const progress = new Progress(this.#ports.clock, report);
     const kept = await carried.apply(headers, { report, progress, drain });
     const { recipe } = await openRecipe(this.#request, this.#ports);

@@ -6,6 +6,7 @@ import { gpuArguments } from '../../../proto/requests/memory-arguments.ts';
 import type { GpuMemory, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import type { Target } from '../../core/mix/targets.ts';
+import { MIX_SUFFIX } from '../../core/recipe/ftypes.ts';
 import { type CardRow, rowsOf } from '../../core/release/card/card-rows.ts';
 import { outputFaults } from '../shared/faults.ts';
 
@@ -50,7 +51,7 @@ export function explainOtherGpu(
   const row = rowsOf(existing).find(({ files }) =>
     files.some((file) => error.detail.file?.endsWith(file)),
   );
-  if (row === undefined || !/[_-]MIXR?$/.test(row.name)) return error;
+  if (row === undefined || !MIX_SUFFIX.test(row.name)) return error;
   const { gpu } = row;
   if (gpu === undefined || canonicalJson(gpu) === canonicalJson(request.gpu ?? {})) return error;
   const options = gpuArguments(gpu).join(' ');

@@ -2,7 +2,7 @@
 
 import type { Build } from '../../../proto/build.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
+import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
 import type { CardParts } from '../../core/release/card/card-text.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import type { Identity } from '../../ports/index.ts';
@@ -19,6 +19,8 @@ export interface ReleasePorts
   readonly build: Build;
   readonly programUrl?: Build['url'];
   readonly verify: Verify;
+  /** Milliseconds since 1970. */
+  readonly wallClock: () => number;
 }
 
 /** What `reproduce` takes from the old lockfile, since nothing here determines it. */
@@ -33,6 +35,8 @@ export interface PreviousRelease {
   readonly outputs: readonly LockedOutput[];
   /** The number of keys that the card mentions. */
   readonly rebuilt: number;
+  /** The dated list on the card. */
+  readonly changes: PureLock['changes'];
   /** Whether it contains the texts, and the names of texts and matrix. */
   readonly isNamed: boolean;
 }

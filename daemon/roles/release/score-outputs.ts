@@ -8,6 +8,7 @@ import { calibrationFaults } from '../../core/calibration/faults.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
+import { bytesOf } from '../../core/mix/targets.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
@@ -18,8 +19,9 @@ import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { Run } from '../runs/open-run.ts';
-import { scoreRunFiles } from '../runs/score-stage.ts';
+import { scoreWithPlainTypes } from '../runs/recommend.ts';
 import type { RunResult } from '../runs/seal.ts';
+import type { Scores } from '../runs/search/trial-files.ts';
 import { type Scored, sealedSource } from '../score/score-files.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
 
@@ -52,7 +54,7 @@ export function withScores(
     const types = parts.flatMap((part) => [...part.types]);
     return {
       ...output,
-      score: score && { all: score.all, kinds: score.kinds },
+      score: score && { all: score.all, kinds: score.kinds, plainKld: score.plainKld },
       overflows: mergeOverflows(findOverflows(types, result.imatrix.importance), score?.overflows),
     };
   });
@@ -92,8 +94,8 @@ async function findScores(
   }
   if (files.length === 0) return byFile;
   try {
-    const scores = await scoreRunFiles(run, files, result.files.downloads);
-    for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
+    const scores = await scoreWithPlainTypes(run, files, result);
+    for (const { name } of files) byFile.set(name, withPlainKld(name, run, result, scores));
     return byFile;
   } catch (error) {
     if (!(error instanceof FaultError) || drain.aborted) throw error;
@@ -111,6 +113,24 @@ async function findScores(
     });
     return new Map();
   }
+}
+
+// A mix has a few more keys in its header, and so has each of its parts.
+const SAME_SIZE = 1.01;
+
+/** A recipe may give the name of a type to a larger file, which proves nothing by beating that type. */
+function withPlainKld(
+  file: string,
+  { spec }: Run,
+  { blocks: { outputs } }: RunResult,
+  { outputs: scores, plainTypes }: Scores,
+): CheckedScore | undefined {
+  const score = scores.get(file);
+  const name = outputs.find((output) => output.file === file)?.name ?? '';
+  const plain = plainTypes?.find((each) => each.name === spec.plainTypes.get(name)?.name);
+  const bytes = bytesOf(outputs.filter((output) => output.name === name));
+  const isFair = score && plain && bytes <= SAME_SIZE * plain.bytes;
+  return isFair ? { ...score, plainKld: plain.kld } : score;
 }
 
 /** Undefined if a part is on another machine: this one would have to store its layers of all files at once. */

@@ -37,7 +37,7 @@ import {
 import type { Passes, PassSpec } from '../../core/run/passes.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import { chooseStrategy, comparesPlainTypes } from '../../core/run/strategy.ts';
-import { listSweeps } from '../../core/run/stream-plan.ts';
+import { countDownloads } from '../../core/run/stream-plan.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
@@ -307,7 +307,7 @@ function describeWindowedWork(
   const [first] = strategy.windows;
   if (strategy.windowLayers === undefined || first === undefined) return undefined;
   if (strategy.homes === undefined)
-    return { transfers: strategy.stream ? listSweeps(spec).length : 1, first, peers };
+    return { transfers: strategy.stream ? countDownloads(spec) : 1, first, peers };
   const sharedBytes = sum(
     peers.slice(1).map(({ peer }) => describeHome(spec, strategy, peer).fetchBytes),
   );

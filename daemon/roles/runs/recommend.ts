@@ -14,6 +14,8 @@ import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { BEST_SUFFIX } from '../../core/recipe/ftypes.ts';
+import { mustCompare } from '../../core/run/run-spec.ts';
 import { comparesPlainTypes } from '../../core/run/strategy.ts';
 import { type Scored, sealedSource } from '../score/score-files.ts';
 import type { PassInputs } from './open-run.ts';
@@ -48,7 +50,8 @@ export async function scoreOutputs(run: PassInputs, result: RunResult): Promise<
   }
 }
 
-async function scoreWithPlainTypes(
+/** Also scores the plain types that these files are compared with. */
+export async function scoreWithPlainTypes(
   run: PassInputs,
   files: readonly Scored[],
   result: RunResult,
@@ -59,10 +62,13 @@ async function scoreWithPlainTypes(
     scoreRunFiles(run, [...files, ...trials], result.files.downloads);
   const byFile = (scores: readonly CheckedScore[]) =>
     new Map(files.map(({ name }, at) => [name, scores[at]]));
-  const plain = [...new Map([...spec.plainTypes.values()].map((one) => [one.name, one])).values()];
-  if (!comparesPlainTypes(spec, strategy) || importance === undefined)
+  const wanted = result.blocks.outputs
+    .filter(({ file }) => files.some(({ name }) => name === file))
+    .flatMap(({ name }) => spec.plainTypes.get(name) ?? []);
+  const plain = [...new Map(wanted.map((one) => [one.name, one])).values()];
+  if (plain.length === 0 || !comparesPlainTypes(spec, strategy) || importance === undefined)
     return { outputs: byFile(await scoreWith([])) };
-  if (run.windows.hasLostWeights?.()) {
+  if (!mustCompare(spec) && run.windows.hasLostWeights?.()) {
     run.report({
       type: 'notice',
       text: 'not comparing with the plain type, which would take another download',
@@ -92,7 +98,7 @@ export function recommend(
     score ? { name, bytes, kld: score.all.kld } : [],
   );
   const plainOf = (mix: string): PlainScore | undefined => {
-    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(/[_-]MIXR$/, '');
+    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(BEST_SUFFIX, '');
     const known = [...(scores.plainTypes ?? []), ...made];
     return type === mix ? undefined : known.find(({ name }) => name === type);
   };

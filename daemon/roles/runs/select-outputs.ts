@@ -14,10 +14,11 @@ import type { Model } from '../../core/models/family.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { listNeedingImatrix } from '../../core/plan/outputs.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
-import { withImplied } from '../../core/recipe/best.ts';
+import { nameOfSize, withImplied } from '../../core/recipe/best.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { checkRefined, unrefinedNotice } from '../../core/recipe/refined.ts';
+import { scaledDefaultWarnings, sharedLabelWarnings } from '../../core/release/hub-labels.ts';
 import {
   convertedOutputs,
   type Outputs,
@@ -137,6 +138,8 @@ export async function selectOutputs(
     return { ...selection, outputs: convertedOutputs(request, described.model, file) };
   }
   assert(quantization !== undefined, 'a quantization has its options');
+  if (destination.isRelease)
+    for (const text of listLabelWarnings(quantization)) report({ type: 'notice', text });
   if (request.best && !request.refine) {
     const own = quantization.stated.filter(({ name }) =>
       commandRecipe?.outputs.some((one) => one.name === name),
@@ -147,6 +150,21 @@ export async function selectOutputs(
     ...selection,
     outputs: quantizedOutputs(quantization, described, mmprojOutputs(described)),
   };
+}
+
+/** A mix of another size than a type's has a label of its own, so no search is needed to know these. */
+function listLabelWarnings({ request, recipe }: Quantization): string[] {
+  const mixes = (request.sizes ?? []).flatMap((size) => {
+    const name = nameOfSize(size);
+    return name === undefined ? [] : { name, scale: size.refine && !size.unscaled };
+  });
+  const outputs = [
+    ...new Map([...recipe.outputs, ...mixes].map((one) => [one.name, one])).values(),
+  ];
+  return [
+    ...sharedLabelWarnings(outputs.map(({ name }) => name)),
+    ...scaledDefaultWarnings(outputs.flatMap(({ name, scale }) => (scale ? name : []))),
+  ];
 }
 
 function toSourceModel(described: DescribedSource): SourceModel {

@@ -288,6 +288,7 @@ async function make(
     base: lock.base,
     head: lock.mtp,
     rebuilt: lock.rebuilt ?? 0,
+    changes: lock.changes,
     isNamed,
     outputs: lock.outputs,
   };

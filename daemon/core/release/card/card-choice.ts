@@ -22,62 +22,94 @@ import {
 import { placeFile } from '../../advice/offload.ts';
 import { typeAdvice } from '../../advice/type-advice.ts';
 import { overflowsOnCpu } from '../../importance/overflow.ts';
-import { parseFtype } from '../../recipe/ftypes.ts';
+import { DEFAULT_TYPE, findDefaultFile } from '../../recipe/best.ts';
+import { BEST_SUFFIX, MIX_SUFFIX, parseFtype } from '../../recipe/ftypes.ts';
 import { PICTURE_FILE, pictureOf } from './card-chart.ts';
 import type { CardRow } from './card-rows.ts';
 
 const CONTEXTS = [4096, 32_768];
 
 export function choiceSection(rows: readonly CardRow[], model: Sized, gpu?: GpuMemory): string {
-  const showsCpuMoe = gpu === undefined && hasExperts(rows, model);
+  const showsExperts = gpu === undefined && hasExperts(rows, model);
   const context = contextOf(model, FITS_CONTEXT);
-  const hasIq = rows.some(({ ftype }) => ftype.startsWith('IQ'));
+  const small = rows.filter(({ bitsPerWeight }) => bitsPerWeight < 4);
+  const hasIqAndK = [/^IQ/, /^Q\d_K/].every((kind) => small.some(({ ftype }) => kind.test(ftype)));
   return [
     '## Which file',
+    defaultText(rows),
     usable(rows).length === 0 ? '' : machineTable(rows, model),
     `Memory is the VRAM of your GPU, or RAM if you run on the CPU. Count only what other programs leave free. The table assumes a context of ${tokensText(context)} tokens.`,
-    fileTable(rows, model, showsCpuMoe),
+    fileTable(rows, model, showsExperts),
     legendOf(rows),
     "Memory covers the file, the context and llama.cpp's buffers." +
-      (showsCpuMoe
-        ? ` With \`--cpu-moe\` and a context of ${tokensText(context)}, the GPU needs only the VRAM shown, and the experts take the rest in RAM.`
+      (showsExperts
+        ? ` If a file exceeds the VRAM, llama.cpp keeps experts in RAM. With all of them there and a context of ${tokensText(context)}, the GPU needs only the VRAM shown.`
         : '') +
       (contextOf(model, Infinity) < Math.max(...CONTEXTS)
         ? ` The model's longest context is ${tokensText(contextOf(model, Infinity))} tokens.`
         : ''),
-    ...(hasIq ? [IQ_OR_K] : []),
+    ...(hasIqAndK ? [IQ_OR_K] : []),
     ...(gpu ? describePlacement(rows, model, gpu) : []),
   ]
     .filter((text) => text !== '')
     .join('\n\n');
 }
 
+const MIX = "about the size of the type in its name. A search has chosen each tensor's type";
+const REFINED = 'the weights are rounded so that the output changes less';
+const SCALED = 'Its channels are scaled, so LoRA adapters of the original do not fit it.';
+
+// A card shows only those of its files, so none may refer to another.
 const SUFFIXES: readonly (readonly [RegExp, string])[] = [
+  [/^like-.*_MIXR$/, `\`like-…_MIXR\`: another file's types, and ${REFINED}. ${SCALED}`],
+  [/^(?!like-).*_MIX$/, `\`_MIX\`: ${MIX}.`],
+  [/^(?!like-).*-MR$/, `\`-MR\`: ${MIX}, and ${REFINED}.`],
+  [/^(?!like-).*_MIXR$/, `\`_MIXR\`: ${MIX}, and ${REFINED}. ${SCALED}`],
+  [/^(?!like-).*-MIXR$/, `\`-MIXR\`: ${MIX}, and ${REFINED}. ${SCALED}`],
+  [/_R$/, `\`_R\`: the types and size of the name before it, but ${REFINED}.`],
   [
-    /^(?!like-).*[_-]MIXR?$/,
-    "`_MIX`: about the size of the type in its name, with each tensor's type chosen by a search. It can be slower on a CPU.",
-  ],
-  [
-    /_R$|^(?!like-).*[_-]MIXR$/,
-    '`_R`: refined. The same types and size, with the weights rounded so that the output changes less.',
-  ],
-  [/^(?!like-).*_MIXR$/, '`_MIXR`: both. These files need no special version of llama.cpp.'],
-  [/-MIXR$/, '`-MIXR`: both. llama.cpp and Ollama fetch this file if you name no type.'],
-  [
-    /^like-.*_MIXR$/,
-    "`like-…_MIXR`: another file's types, with scaled channels and refined weights.",
-  ],
-  [
-    /_MOE(_R)?$/,
+    /(?<!MXFP4)_MOE(_R)?$/,
     '`_MOE`: few bits for the experts, and more for the tensors that every token uses.',
   ],
 ];
 
 function legendOf(rows: readonly CardRow[]): string {
-  const used = SUFFIXES.filter(([suffix]) =>
-    rows.some(({ name, ftype }) => suffix.test(name) && ftype !== 'MXFP4_MOE'),
-  );
-  return used.map(([, text]) => `- ${text}`).join('\n');
+  const used = SUFFIXES.filter(([suffix]) => rows.some(({ name }) => suffix.test(name)));
+  if (used.length === 0) return '';
+  const hasMix = rows.some(({ name }) => MIX_SUFFIX.test(name));
+  const speed = hasMix ? ' On a CPU, they can be slower than the type in their name.' : '';
+  const lines = used.map(([, text]) => `- ${text}`).join('\n');
+  return `${lines}\n\nThese files need no special version of llama.cpp.${speed}`;
+}
+
+/** Says what a reader gets without choosing, and what that gains over the ordinary file of its tag. */
+function defaultText(rows: readonly CardRow[]): string {
+  const name = findDefaultFile(rows.map((row) => row.name));
+  const row = rows.find((each) => each.name === name);
+  if (row === undefined || row.name === DEFAULT_TYPE) return '';
+  const ollama = row.files.length === 1 ? ' and Ollama download' : ' downloads';
+  return [
+    `llama.cpp${ollama} **${markdownText(row.name)}** unless you name another file.`,
+    `LoRA adapters of the original ${row.isScaled ? 'do not fit' : 'fit'} it.`,
+    ...trialTexts(row, rows),
+  ].join(' ');
+}
+
+/** The gains over a plain type that was made only to be scored. If the release has that type, `gainText` states them. */
+function trialTexts({ ftype, bytes, score }: CardRow, rows: readonly CardRow[]): string[] {
+  const plain = score?.plainKld;
+  if (plain === undefined || rows.some(({ name }) => name === ftype)) return [];
+  const gains = usable(rows).flatMap(({ name, bytes: own, score: its }) => {
+    const isRival = name.replace(BEST_SUFFIX, '') === ftype && own <= SAME_SIZE * bytes;
+    if (!isRival || its === undefined || !isBelow(its.all.kld, plain)) return [];
+    return `${markdownText(name)} has **${gainPercent(its.all.kld, plain)} % less**`;
+  });
+  const measured = `An ordinary ${markdownText(ftype)} with the same importance matrix has a KL divergence of ${figureText(plain)}`;
+  return [
+    gains.length === 0
+      ? `${measured}.`
+      : `${measured}; at no larger size, ${gains.join(', and ')}.`,
+  ];
 }
 
 function machineTable(rows: readonly CardRow[], model: Sized): string {
@@ -92,11 +124,11 @@ function machineTable(rows: readonly CardRow[], model: Sized): string {
   return tableOf(['free memory', 'use', 'quality'], lines);
 }
 
-function fileTable(rows: readonly CardRow[], model: Sized, showsCpuMoe: boolean): string {
+function fileTable(rows: readonly CardRow[], model: Sized, showsExperts: boolean): string {
   const contexts = [...new Set(CONTEXTS.map((wanted) => contextOf(model, wanted)))];
   const isScored = rows.some(({ score }) => score !== undefined);
   const memories = contexts.map((context) => `memory, ${tokensText(context)} context`);
-  const gpu = showsCpuMoe ? ['VRAM with `--cpu-moe`'] : [];
+  const gpu = showsExperts ? ['VRAM, experts in RAM'] : [];
   const scores = isScored ? ['KL divergence', 'same top token'] : [];
   const lines = rows.map((row) => {
     const { name, files, bytes, bitsPerWeight, score } = row;
@@ -156,15 +188,15 @@ function hasExperts([row]: readonly CardRow[], model: Sized): boolean {
 const SAME_SIZE = 1.01;
 
 /** Names the best file that is no larger, if it is clearly better. */
-function betterText({ bytes, score }: CardRow, rows: readonly CardRow[]): string {
+function betterText({ bytes, score, isScaled }: CardRow, rows: readonly CardRow[]): string {
   const [better] = usable(rows)
-    .flatMap(({ name, bytes: own, score: its }) =>
-      its && own <= SAME_SIZE * bytes ? [{ name, kld: its.all.kld }] : [],
+    .flatMap((row) =>
+      row.score && row.bytes <= SAME_SIZE * bytes ? [{ ...row, kld: row.score.all.kld }] : [],
     )
     .toSorted((a, b) => a.kld.value - b.kld.value);
-  return score && better && isBelow(better.kld, score.all.kld)
-    ? `; prefer ${markdownText(better.name)}`
-    : '';
+  if (!score || !better || !isBelow(better.kld, score.all.kld)) return '';
+  const unless = better.isScaled && !isScaled ? ', unless you add a LoRA adapter' : '';
+  return `; prefer ${markdownText(better.name)}${unless}`;
 }
 
 function verdict(row: CardRow): string {
@@ -202,10 +234,10 @@ type Scored = Pick<CardRow, 'name' | 'bytes'> & { readonly score: FileScore };
 
 /** What a mix or refining has gained over the plain type, unless that is within the standard error. */
 function gainText({ name, bytes, score }: Scored, all: readonly Scored[]): string[] {
-  const base = name.replace(/[_-](MIXR?|R)$/, '');
+  const base = name.replace(MIX_SUFFIX.test(name) ? MIX_SUFFIX : /_R$/, '');
   const plain = all.find((other) => other.name === base);
   if (plain === undefined || !isBelow(score.all.kld, plain.score.all.kld)) return [];
-  const gain = Math.round(100 * (1 - score.all.kld.value / plain.score.all.kld.value));
+  const gain = gainPercent(score.all.kld, plain.score.all.kld);
   // A mix of any size is named after the nearest type.
   const more = Math.round(100 * (bytes / plain.bytes - 1));
   const size =
@@ -215,6 +247,10 @@ function gainText({ name, bytes, score }: Scored, all: readonly Scored[]): strin
   return [
     `${markdownText(name)} has ${gain} % less KL divergence than ${markdownText(base)}, ${size}.`,
   ];
+}
+
+function gainPercent(own: Figure, plain: Figure): number {
+  return Math.round(100 * (1 - own.value / plain.value));
 }
 
 function isBelow(one: Figure, other: Figure): boolean {

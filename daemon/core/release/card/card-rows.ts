@@ -14,6 +14,9 @@ export interface CardRow extends MadeFile {
   readonly files: readonly [string, ...string[]];
   /** What a recipe says of it. */
   readonly note: string | undefined;
+  /** Whether its blocks are refined, and whether its channels are scaled. */
+  readonly isRefined: boolean;
+  readonly isScaled: boolean;
   /** The graphics card that a mix was made for. */
   readonly gpu?: GpuMemory | undefined;
 }
@@ -38,13 +41,28 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'options'>): C
     // The number of elements in a part is not known, but can be approximated from its size.
     const elements = parts.reduce((sum, part) => sum + part.bytes / part.bitsPerWeight, 0);
     const files = [first.file, ...parts.slice(1).map(({ file }) => file)] as const;
-    const note = stated.find((output) => (output.name ?? output.ftype) === name)?.note;
+    const own = stated.find((output) => (output.name ?? output.ftype) === name);
+    // The twins of `--refine` are in no recipe.
+    const isRefined = own ? own.refine === true : /(_R|MIXR)$/.test(name);
+    const isScaled = own ? own.scale === true : name.endsWith('MIXR');
     const { ftype, score, overflows, gpu } = first;
     const types = parts.flatMap(({ tensors }) => tensors);
     const bitsPerWeight = bytes / elements;
-    return [{ name, ftype, score, overflows, types, files, bytes, bitsPerWeight, note, gpu }];
+    const made = { name, ftype, score, overflows, types, bytes, bitsPerWeight };
+    return [{ ...made, files, note: own?.note, isRefined, isScaled, gpu }];
   });
   return rows.sort((a, b) => b.bytes - a.bytes);
+}
+
+/** The rows, and each companion under the name of its file. */
+export function namedFiles(
+  lock: Pick<PureLock, 'model' | 'outputs' | 'options'>,
+): Pick<CardRow, 'name' | 'files'>[] {
+  const companions = lock.outputs.filter(({ file }) => isCompanion(file, lock.model.name));
+  return [
+    ...rowsOf(lock),
+    ...companions.map(({ file }) => ({ name: file, files: [file] as const })),
+  ];
 }
 
 /** Whether this is a part that is beside the other outputs, not in a folder of its own. */

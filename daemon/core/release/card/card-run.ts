@@ -31,7 +31,7 @@ import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 // llama.cpp takes files with such names for companions of a model.
 const COMPANION = /mmproj|imatrix|mtp-|eagle3-|dflash-|dspark-/;
 const AUTOMATIC_PLACEMENT =
-  'llama.cpp splits the file between VRAM and RAM by itself. Do not add `-ngl` or `--cpu-moe`, which turn off its `--fit`.';
+  'llama.cpp splits the file between VRAM and RAM by itself. Leave out `-ngl` and `--cpu-moe`, which turn off its `--fit`.';
 
 export function runSection(
   rows: readonly CardRow[],
@@ -89,11 +89,10 @@ function placementTexts(run: string, row: CardRow, model: Sized, gpu: GpuMemory)
 function gpuText(row: CardRow, model: Sized): string {
   const context = contextOf(model, FITS_CONTEXT);
   const memory = sizeText(onGpu(model, row, context).gpuBytes);
-  const whole = `To run it on a GPU, add \`-ngl 999\`: that takes about ${memory} of VRAM.`;
+  const whole = `With all layers on a GPU, it takes about ${memory} of VRAM.`;
   const split = expertsOnCpu(model, row, context);
-  if (split === undefined)
-    return `${whole} With less, \`-ngl N\` puts N layers on the GPU and the rest in RAM.`;
-  return `${whole} With \`--cpu-moe\` too, the experts stay on the CPU: about ${sizeText(split.gpuBytes)} of VRAM and ${sizeText(split.cpuBytes)} of RAM.`;
+  if (split === undefined) return `${whole} ${AUTOMATIC_PLACEMENT}`;
+  return `${whole} With the experts in RAM, it takes about ${sizeText(split.gpuBytes)} of VRAM and ${sizeText(split.cpuBytes)} of RAM. ${AUTOMATIC_PLACEMENT}`;
 }
 
 /** Programs take the first path that contains a tag, so F16 may find BF16. */

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { parseDocument } from 'yaml';
 import { HOSTILE, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
 import { sampleCount } from '../../../../cluster-tests/support/soak.ts';
-import { u32 } from '../../models/key-values.ts';
+import { f32, u32 } from '../../models/key-values.ts';
 import { headFile } from '../../plan/mmproj.ts';
 import { withCredits } from '../guests.ts';
 import { hubLabel, sharedLabelWarnings } from '../hub-labels.ts';
@@ -106,7 +106,7 @@ function scored(name: string, bytes: number, value: number) {
   const sameTop = { value: 0.9, error: 0 };
   const all = { tokens: 9, kld, kldMedian: kld, kld99: kld, sameTop, lnPplRatio: kld };
   return {
-    ...output(`M-${name}.gguf`, name.replace(/_(MIXR?|R)$/, ''), bytes),
+    ...output(`M-${name}.gguf`, name.replace(/[_-](MIXR?|M?R)$/, ''), bytes),
     bitsPerWeight: bytes / 6e8,
     score: { all, kinds: [{ ...all, kind: 'chat' }] },
   };
@@ -214,7 +214,7 @@ test('labels are those of the hub, and two files with one label get a warning', 
   const types =
     'Q4_0 Q5_1 Q2_K Q2_K_S Q3_K_L Q4_K_M Q6_K IQ2_XXS IQ3_XS IQ3_M IQ4_NL TQ1_0 BF16 F16 MXFP4_MOE';
   for (const type of types.split(' ')) {
-    for (const name of ['', '_R', '_MOE', '_MOE_R', '_MIXR', '-attn', '_attn'].map(
+    for (const name of ['', '_R', '_MOE', '_MOE_R', '_MIXR', '-MR', '-attn', '_attn'].map(
       (end) => type + end,
     )) {
       expect(hubLabel(name), name).toBe(parseGGUFQuantLabel(`M-${name}.gguf`));
@@ -388,5 +388,83 @@ test('says who can rebuild an adapter, and links to quantd only if its address i
   expect(section).toContain('that anyone who has the adapter can rebuild');
   expect(section).toContain('"the original" is the merged model');
   expect(section).toContain('[its repository](https://example.org/quantd)');
-  expect(sectionOf(facts)).toMatch(/that anyone can rebuild.*a clone of its repository: `npm/s);
+  expect(sectionOf(facts)).toContain('that anyone can rebuild');
+  expect(sectionOf(facts)).not.toContain('clone');
+});
+
+/** A release of mixes, each with its size and KL divergence. */
+function cardOfMixes(mixes: Record<string, [number, number]>, plainKld?: number): string {
+  const outputs = Object.entries(mixes).map(([name, [bytes, kld]]) => {
+    const made = scored(name, bytes, kld);
+    if (plainKld === undefined || !name.endsWith('-MR')) return made;
+    return { ...made, score: { ...made.score, plainKld: { value: plainKld, error: 0.001 } } };
+  });
+  const output = outputs.map(({ file, ftype }) => {
+    const name = file.slice('M-'.length, -'.gguf'.length);
+    return { name, ftype, refine: name.endsWith('R'), scale: name.endsWith('MIXR') };
+  });
+  const options = { ...facts.lock.options, recipe: { plain: { recipe: 6 as const, output } } };
+  return sectionOf({ ...facts, lock: { ...facts.lock, options, outputs } });
+}
+
+test('the card names the default download, and states only a clear gain over a type that it lacks', () => {
+  const mixes: Record<string, [number, number]> = {
+    Q5_K_M_MIXR: [3.5e9, 0.01],
+    'Q4_K_M-MR': [3e9, 0.03],
+    Q4_K_M_MIXR: [3e9, 0.025],
+  };
+  const card = cardOfMixes(mixes, 0.05);
+  expect(card).toMatch(/download \*\*Q4_K_M-MR\*\* unless .* adapters of the original fit it/);
+  expect(card.match(/\S+ has \*\*\d+ % less/g)).toEqual([
+    'Q4_K_M-MR has **40 % less',
+    'Q4_K_M_MIXR has **50 % less',
+  ]);
+  expect(card).toContain('prefer Q4_K_M_MIXR, unless you add a LoRA adapter');
+  expect(card).toContain('- Q5_K_M_MIXR, Q4_K_M_MIXR: channels are scaled');
+  expect(cardOfMixes({ 'Q4_K_M-MR': [3e9, 0.03] }, 0.031)).not.toContain('% less');
+  expect(cardOfMixes({ ...mixes, Q4_K_M_MIXR: [3.2e9, 0.025] }, 0.05)).not.toContain('50 % less');
+  expect(cardOfMixes({ 'Q4_K_M-MIXR': [3e9, 0.03] })).toContain('original do not fit it');
+});
+
+test('the card explains only the files that it lists', () => {
+  const suffixesOf = (card: string) => card.match(/(?<=^- `)[_-]\w+(?=`:)/gm);
+  const card = cardOfMixes({ 'Q4_K_M-MR': [3e9, 0.03], IQ4_XS_MIXR: [2.6e9, 0.04] });
+  expect(suffixesOf(card)).toEqual(['-MR', '_MIXR']);
+  expect(card).not.toContain('Below 4 bits');
+  const small = cardOfMixes({ Q2_K_MIX: [1.8e9, 0.3], IQ2_M_MIX: [1.6e9, 0.4] });
+  expect(suffixesOf(small)).toEqual(['_MIX']);
+  expect(small).toContain('Below 4 bits');
+  expect(small).not.toMatch(/refined files|LoRA/);
+});
+
+test('the card leaves the placement of layers to llama.cpp', () => {
+  expect(sectionOf(facts).match(/\w+ \w+ `-ngl/g)).toEqual(['Leave out `-ngl']);
+});
+
+test('the card has the sampling values of the header, with those of --override-kv', () => {
+  const general = [f32('general.sampling.top_p', 0.95), f32('general.sampling.temp', 1)];
+  const options = { ...facts.lock.options, overrideKv: ['general.sampling.temp=float:0.6'] };
+  const given = { ...facts, lock: { ...facts.lock, options }, model: { ...facts.model, general } };
+  expect(sectionOf(given)).toContain('recommend `temperature = 0.6`, `top_p = 0.95`.');
+  expect(sectionOf({ ...given, use: 'embedding' })).not.toContain('## Sampling');
+  expect(sectionOf(facts)).not.toContain('## Sampling');
+});
+
+test('the card lists the last five days with changes to its files, the latest first', () => {
+  const changes: CardFacts['lock']['changes'] = [
+    ...[1, 2, 3].map((day) => ({ date: `2027-01-0${day}`, tensors: 'all' as const })),
+    { date: '2027-02-01', tensors: ['Q4_0'] },
+    { date: '2027-02-02', tensors: ['Q4_0', 'Q8_0'] },
+    { date: '2027-03-01', headers: ['tokenizer'] },
+    { date: '2027-04-01', headers: ['sampling'] },
+    { date: '2027-04-01', headers: ['template'] },
+  ];
+  expect(sectionOf({ ...facts, lock: { ...facts.lock, changes } }).match(/^- 2027.*/gm)).toEqual([
+    '- 2027-04-01: Updated the chat template and the sampling values in all files.',
+    "- 2027-03-01: Updated the tokenizer's settings in all files.",
+    '- 2027-02-02: Quantized Q8_0 again.',
+    '- 2027-01-03: Quantized all files again.',
+    '- 2027-01-02: Quantized all files again.',
+  ]);
+  expect(sectionOf(facts)).not.toContain('## Changes');
 });

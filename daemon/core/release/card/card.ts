@@ -21,11 +21,13 @@ import { isOfEncoders } from '../../models/tensor-table.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
 import { isScoredAsBest } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
+import { changesSection } from './card-changes.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
 import { promptsSection } from './card-prompts.ts';
 import { type CardRow, rowsOf } from './card-rows.ts';
 import { chatSection, runSection } from './card-run.ts';
+import { samplingSection } from './card-sampling.ts';
 import { wrongValue } from './lint-card.ts';
 import type { SourceCard } from './source-card.ts';
 
@@ -57,6 +59,7 @@ export function sectionOf(facts: CardFacts): string {
   const rows = rowsOf(lock);
   const author = source.author === undefined ? '' : `, by ${markdownText(source.author)},`;
   const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
+  const isGenerative = facts.use === 'chat' || facts.use === 'completion';
   const sections = [
     `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that ${rebuildersText(lock)} can rebuild to the byte.`,
     lock.base === undefined ? '' : 'Below, "the original" is the merged model, not its base.',
@@ -64,9 +67,11 @@ export function sectionOf(facts: CardFacts): string {
       ? ''
       : `The source was a ${lock.model.reference} GGUF. Below, "the original" is that file, not the unquantized weights.`,
     defectsSection(lock),
+    changesSection(lock),
     choiceSection(rows, model, lock.options.gpu),
     runSection(rows, facts.use, model, lock.options.gpu),
     ...companionSections(lock, recommended(rows, model), rows, options),
+    isGenerative ? samplingSection(model.general, lock.options.overrideKv) : '',
     chatSection(facts.chatFormat),
     facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
     qualitySection(rows, isScoredAsBest(lock)),
@@ -126,15 +131,13 @@ function methodLines(
     .filter(({ name, ftype }) => name === ftype && !stated.includes(name))
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
-  const isScaled = (name: string): boolean =>
-    stated.includes(name) ? outputs[stated.indexOf(name)]?.scale === true : name.endsWith('MIXR');
-  const scaled = rows.filter(({ name }) => isScaled(name)).map(({ name }) => markdownText(name));
+  const scaled = rows.filter(({ isScaled }) => isScaled).map(({ name }) => markdownText(name));
   return [
     plain.length > 0 &&
       `- ${plain.join(', ')}: the same tensors as ${contracts.rules} makes with the same options.`,
     outputs.some(({ searched }) => searched) &&
       '- In mixes, a search on calibration text chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
-    contracts.refining !== undefined &&
+    rows.some(({ isRefined }) => isRefined) &&
       "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks, so that the output of each matrix changes least.",
     scaled.length > 0 &&
       `- ${scaled.join(', ')}: channels are scaled, which changes nothing that the model computes but lowers the rounding error. LoRA adapters of the original do not fit these files; control vectors and mmproj files do.`,
@@ -234,8 +237,12 @@ function rebuiltText(keys: number, lock: CardFacts['lock']): string {
 }
 
 function reproduceSection({ lock, programUrl }: CardFacts): string {
-  const repository =
-    programUrl === undefined ? 'its repository' : `[its repository](${programUrl})`;
+  // Without an address, a stranger could not follow these instructions.
+  const install =
+    programUrl === undefined
+      ? ''
+      : ` It is open source (Apache-2.0) and needs Node 26. Install it from a clone of [its repository](${programUrl}): ` +
+        `${codeText('npm run package -- --here && npm install -g ./quantd-*.tgz')}.`;
   const facts = [
     'Every byte of these files follows from what `quantd.lock.json` names',
     ...variablesOf(lock),
@@ -249,8 +256,7 @@ function reproduceSection({ lock, programUrl }: CardFacts): string {
     '',
     'It exits with 0 only if every byte is the same. [REPRODUCE.md](REPRODUCE.md) has the individual steps.',
     '',
-    `You need quantd only to verify or reproduce these files, not to run them. It is open source (Apache-2.0) and needs Node 26. Install version ${lock.quantd} ` +
-      `or later from a clone of ${repository}: ${codeText('npm run package -- --here && npm install -g ./quantd-*.tgz')}.`,
+    `That takes quantd ${lock.quantd} or later, which you do not need to run the files or to check their SHA-256.${install}`,
   ].join('\n');
 }
 

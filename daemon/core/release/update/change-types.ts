@@ -13,7 +13,8 @@ import {
 } from '../../../../proto/formats/recipe-file.ts';
 import type { MixSize, QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import { blockTypes } from '../../gguf/block-types.ts';
-import { parseTypeName } from '../../recipe/ftypes.ts';
+import { DEFAULT_FILES, DEFAULT_TYPE, findDefaultFile } from '../../recipe/best.ts';
+import { BEST_SUFFIX, OLD_DEFAULT_SUFFIX, parseTypeName } from '../../recipe/ftypes.ts';
 import { refinedName } from '../../recipe/refined.ts';
 import { rowsOf } from '../card/card-rows.ts';
 import { updateFaults } from './faults.ts';
@@ -59,11 +60,18 @@ export function withEntries<Request extends Typed>(
   };
 }
 
-/** Compares names as users type them: in any case, and with either separator before a suffix. */
-const fold = (name: string): string => name.toUpperCase().replaceAll('-', '_');
+/** Users type names in any case. */
+const fold = (name: string): string => name.toUpperCase();
+
+/** The refined mixes of a type's size among these names. */
+function listBest(names: readonly string[], type: string): string[] {
+  return names.filter(
+    (name) => BEST_SUFFIX.test(name) && fold(name.replace(BEST_SUFFIX, '')) === fold(type),
+  );
+}
 
 /**
- * The names of the outputs that the user means. A type also stands for its mix, if the release has only that.
+ * The names of the outputs that the user means. A type also stands for its refined mixes, if the release has only those.
  * @param published may still have a type that an interrupted command has removed from `lock`
  * @param onAbsent for a valid type that neither has, since that command may also have finished
  * @throws FaultError unknownType
@@ -76,9 +84,9 @@ export function findNames(
 ): string[] {
   const names = [...new Set([lock, published ?? lock].flatMap(rowsOf).map(({ name }) => name))];
   return typed.flatMap((text) => {
-    const find = (wanted: string) => names.find((name) => fold(name) === fold(wanted));
-    const found = find(text) ?? find(`${text}_MIXR`);
-    if (found !== undefined) return found;
+    const named = names.filter((name) => fold(name) === fold(text));
+    const found = named.length > 0 ? named : listBest(names, text);
+    if (found.length > 0) return found;
     const hint = `it has ${names.join(', ')}`;
     if (!isTypeName(text)) throw new FaultError(updateFaults.unknownType, { why: text, hint });
     onAbsent(`the release has no ${text} to remove; ${hint}`);
@@ -115,15 +123,38 @@ export function listRemaining(lock: PureLock, removed: readonly string[]): Entry
  * @throws FaultError unknownFtype
  */
 export function listAdded(lock: PureLock, sizes: readonly MixSize[], isPlain: boolean): Entry[] {
-  const names = rowsOf(lock).map(({ name }) => fold(name));
-  const isBest = !isPlain && names.some((name) => name.endsWith('_MIXR'));
-  const entries = sizes.map((size): Entry => {
+  const names = rowsOf(lock).map(({ name }) => name);
+  const isBest = !isPlain && names.some((name) => BEST_SUFFIX.test(name));
+  const entries = sizes.flatMap((size): Entry | Entry[] => {
     const refine = isBest && ({ refine: true } as const);
     if (!('type' in size)) return { kind: 'size', name: 'a mix', size: { ...size, ...refine } };
     const { name, ftype } = parseTypeName(size.type);
     const isLossy = blockTypes[ftype.type].quantized && ftype.type !== 'Q8_0';
-    const type = isBest && isLossy && name === ftype.name ? `${name}_MIXR` : name;
-    return { kind: 'type', name: type, type };
+    const types = isBest && isLossy && name === ftype.name ? nameBest(name, names) : [name];
+    return types.map((type) => ({ kind: 'type', name: type, type }));
   });
-  return entries.filter(({ name }) => !names.includes(fold(name)));
+  return entries.filter(({ name }) => !names.map(fold).includes(fold(name)));
+}
+
+/** The best files of a type's size, in a release that has these outputs. */
+function nameBest(type: string, names: readonly string[]): readonly string[] {
+  if (names.includes(type + OLD_DEFAULT_SUFFIX)) return [];
+  const needsDefault = type === DEFAULT_TYPE && findDefaultFile(names) === undefined;
+  return needsDefault ? DEFAULT_FILES : [`${type}_MIXR`];
+}
+
+/** The entries that a new release takes from this one. It must not inherit a default download that is scaled. */
+export function listLayouts(lock: PureLock): Entry[] {
+  const entries = listRemaining(lock, []);
+  return entries.flatMap((entry) => {
+    if (entry.kind !== 'stated' || entry.name !== DEFAULT_TYPE + OLD_DEFAULT_SUFFIX) return entry;
+    const { scale, ...unscaled } = entry.output;
+    return DEFAULT_FILES.filter((name) => entries.every((other) => other.name !== name)).map(
+      (name): Entry => ({
+        kind: 'stated',
+        name,
+        output: { ...(name.endsWith('_MIXR') ? entry.output : unscaled), name },
+      }),
+    );
+  });
 }

@@ -251,7 +251,7 @@ class Search {
     const sampled = await sampling;
     const found: RecipeOutput[] = [];
     for (const target of targets) {
-      const errors = sampled.get(target.refine) ?? new Map();
+      const errors = sampled.get(target.scale) ?? new Map();
       const { output, estimatedKld } = chooseMix(target, { ...measured, errors }, this.#mixing);
       const bytes = bytesOf(this.#mixing.plan(output));
       // A release has one recipe for all its outputs.
@@ -282,8 +282,8 @@ class Search {
   /** The errors of each tensor, by whether its channels are scaled. */
   async #sampleTargets(targets: readonly Target[]) {
     const sampled = new Map<boolean, Map<string, TensorErrors>>();
-    for (const isScaled of new Set(targets.map(({ refine }) => refine))) {
-      const free = targets.flatMap((target) => (target.refine === isScaled ? target.free : []));
+    for (const isScaled of new Set(targets.map(({ scale }) => scale))) {
+      const free = targets.flatMap((target) => (target.scale === isScaled ? target.free : []));
       sampled.set(isScaled, await this.#errors(free, isScaled));
     }
     const [errors = new Map()] = sampled.values();
