@@ -11,6 +11,7 @@ import * as z from 'zod';
 import { COMMIT } from '../build.ts';
 import { fileScore, overflow } from '../events/score.ts';
 import { lockedCalibrationOptions, lockedGpu, lockedOptions } from './locked-options.ts';
+import { tensorInputs } from './output-records.ts';
 
 export const LOCK_FILE = 'quantd.lock.json';
 export const SIGNATURE_FILE = 'quantd.lock.json.sig';
@@ -171,10 +172,8 @@ const pureLock = z.strictObject({
   mtp: lockedSource.optional(),
   /** SHA-256 over names and digests of the vocabulary's files. */
   tokenizer: sha256.optional(),
-  /** Digests of all that the tensors and the scores were computed from (roles/runs/tensor-inputs.ts). Since format 10. */
-  inputs: z
-    .strictObject({ weights: sha256, calibration: sha256.optional(), score: sha256.optional() })
-    .optional(),
+  /** Digests of all that the tensors and the scores were computed from besides the calibration. Since format 10. */
+  inputs: tensorInputs.omit({ calibration: true, importance: true }).strict().optional(),
   options: lockedOptions,
   calibration: lockedCalibration.optional(),
   imatrix: digestedFile

@@ -3,11 +3,21 @@
 import * as z from 'zod';
 
 export const OUTPUT_RECORDS_FILE = '.quantd/outputs.json';
-export const OUTPUT_RECORDS_VERSION = 3;
+export const OUTPUT_RECORDS_VERSION = 4;
 
 /** Digests of what decides a file's tensors besides their types. A later run compares them before it computes anything. */
-const tensorInputs = z.object({
+export const tensorInputs = z.object({
+  /** The files with the weights. */
   weights: z.string(),
+  /** How each tensor is made of them: its ranges, its permutation and its form. */
+  layout: z.string().optional(),
+  /** Only a release has the next four. The same as `layout`, for its mmproj files. */
+  encoders: z.string().optional(),
+  /** What the model computes, and how it tokenizes, if anything was calibrated or scored. */
+  forward: z.string().optional(),
+  vocabulary: z.string().optional(),
+  /** The tokens of the score. */
+  score: z.string().optional(),
   /** Absent if no tensor depends on a calibration of the run. */
   calibration: z.string().optional(),
   /** Absent if no tensor depends on an imatrix, or if that was still being computed. */
@@ -29,7 +39,7 @@ const outputRecord = z.object({
 });
 
 export const outputRecords = z.object({
-  v: z.literal([1, 2, OUTPUT_RECORDS_VERSION]),
+  v: z.literal([1, 2, 3, OUTPUT_RECORDS_VERSION]),
   files: z.array(outputRecord),
 });
 

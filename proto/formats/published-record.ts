@@ -1,7 +1,7 @@
 /**
  * The schema of .quantd-published.json, in which a repository lists the files that quantd has uploaded to it.
  *
- * daemon/roles/publish/own-files.ts writes and reads it.
+ * daemon/roles/publish/ writes and reads it.
  */
 
 import * as z from 'zod';

@@ -18,6 +18,8 @@ export type Trouble =
       readonly text?: string;
       readonly headers?: HeaderTexts;
     }
+  /** Something else happens before the usual answer. */
+  | { readonly kind: 'meanwhile'; readonly act: () => void }
   /** Bytes from further on, and a header that says so. */
   | { readonly kind: 'wrong-range'; readonly by: number }
   /** Status 200 and the whole file. */

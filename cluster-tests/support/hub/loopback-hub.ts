@@ -63,6 +63,8 @@ export interface LoopbackHub {
   calm(): void;
   /** What it serves from now on. */
   serve(repository: Repository): void;
+  commitOf(name: string): string | undefined;
+  deleteRepository(name: string): void;
   close(): Promise<void>;
 }
 
@@ -143,6 +145,11 @@ class Hub implements LoopbackHub, UploadHub {
     return this.#repositories.get(name)?.commit;
   }
 
+  deleteRepository(name: string): void {
+    this.#repositories.delete(name);
+    this.uploads.repositories.delete(name);
+  }
+
   async start(hubPort: number): Promise<void> {
     for (const server of [this.#hub, ...this.#storages]) {
       await once(server.listen(server === this.#hub ? hubPort : 0, this.#address), 'listening');
@@ -183,6 +190,7 @@ class Hub implements LoopbackHub, UploadHub {
       if (refuseExpired(this.habits, new URL(url, this.url), response)) return;
     }
     const trouble = this.#troubleOf(at, url, range);
+    if (trouble?.kind === 'meanwhile') trouble.act();
     if (trouble?.kind === 'status') {
       send(response, trouble.status, trouble.text ?? '', trouble.headers);
     } else if (trouble?.kind === 'text') {

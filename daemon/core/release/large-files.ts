@@ -35,4 +35,5 @@ function matcher(pattern: string): RegExp {
 }
 
 /** The .gitattributes of a release. Without the first line, a clone with core.autocrlf would fail its checksums. */
+export const ATTRIBUTES_FILE = '.gitattributes';
 export const GIT_ATTRIBUTES = '* -text\n*.gguf filter=lfs diff=lfs merge=lfs -text\n';

@@ -3,7 +3,7 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { bytesText } from '../../../proto/sizes.ts';
-import type { OutputDirectory, PublishedState, SentFile } from '../../ports/index.ts';
+import type { OutputDirectory, SentFile } from '../../ports/index.ts';
 import type { HubPorts } from '../release/hub-release.ts';
 
 export interface DeletePorts extends Pick<HubPorts, 'openFolder'> {
@@ -13,24 +13,18 @@ export interface DeletePorts extends Pick<HubPorts, 'openFolder'> {
 interface Uploaded {
   readonly path: string;
   readonly lock: PureLock;
+  /** Those whose SHA-256 the hub has confirmed. */
   readonly files: readonly SentFile[];
 }
 
-/**
- * Deletes only outputs whose SHA-256 the hub has confirmed, and that are still the files that were hashed. The imatrix
- * and the documents stay.
- */
+/** Deletes only outputs that are still the files that were hashed. The imatrix and the documents stay. */
 export async function deleteUploaded(
   { path, lock, files }: Uploaded,
-  received: PublishedState,
   ports: DeletePorts,
   report: Report,
 ): Promise<void> {
   const outputs = new Set(lock.outputs.map(({ file }) => file));
-  const uploaded = files.filter(
-    ({ file, sha256, isUnchanged }) =>
-      outputs.has(file) && isUnchanged !== undefined && received.files.get(file)?.sha256 === sha256,
-  );
+  const uploaded = files.filter(({ file, isUnchanged }) => outputs.has(file) && isUnchanged);
   if (uploaded.length === 0) return;
   let deletedBytes = 0;
   // The lock keeps out a run that would read or extend these files.

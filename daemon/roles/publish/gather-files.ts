@@ -31,7 +31,7 @@ import type { Clock, FolderFiles, Network, SentFile } from '../../ports/index.ts
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import { findOnHub, type HubRelease } from '../release/hub-release.ts';
 import { publishFaults } from '../release/publish-faults.ts';
-import { asFinding, readSome } from '../release/release-documents.ts';
+import { asFinding, readSome, readWhole } from '../release/release-documents.ts';
 import { type RemoteFile, readRemoteOutputs } from '../release/remote-outputs.ts';
 import { findHeader } from '../release/stored-headers.ts';
 import type { Progress } from '../shared/progress.ts';
@@ -56,8 +56,8 @@ export interface GatherContext {
   readonly openFolder: (directory: string) => FolderFiles;
   /** The paths of the pictures that a card shows from its own repository. */
   readonly findPictures: (card: string, repository: string) => Promise<readonly string[]>;
-  /** Whether unfinished files belong to a later batch. */
-  readonly mayHaveParts: boolean;
+  /** Set if a command that has made the release publishes it. Unfinished files then belong to a later batch. */
+  readonly isStep: boolean;
   /** The caller closes these files. */
   readonly opened: ReleaseFile[];
   readonly progress: Progress;
@@ -80,7 +80,7 @@ export async function gatherFiles(
   const here = new Set(entries.map(({ file }) => file));
   const added = request.add ?? [];
   const unfinished = [...here].find((file) => file.endsWith('.gguf.part'));
-  if (unfinished !== undefined && !context.mayHaveParts)
+  if (unfinished !== undefined && !context.isStep)
     throw new FaultError(publishFaults.unfinished, { file: unfinished });
   const lockBytes = await readLockBytes(folder, here, added, context.report);
   const lock = lockBytes && readLock(lockBytes);
@@ -98,7 +98,8 @@ export async function gatherFiles(
   const local = await hashAll(opened, trusted, context);
   // After the hashing, which can take an hour: the commit names this state as its parent.
   const hub = await listHub();
-  const found = [...local, ...remote.map(remoteFile)];
+  if (context.isStep && hub) await dropPulledPictures(opened, own, hub, context);
+  const found = [...local.filter(({ file }) => opened.has(file)), ...remote.map(remoteFile)];
   const files = lock && hub ? await withHubFiles(found, lock, hub, folder, context) : found;
   if (lockBytes && lock) await checkDigests(files, lock, hex(context.sha256(lockBytes)));
   // The list of a folder does not look into the folders of its subfolders.
@@ -107,6 +108,18 @@ export async function gatherFiles(
   const leftOut = [...here].filter((file) => !isSent(file) && !isInternal(file));
   const withCard = files.map((sent) => (sent.file === CARD_FILE && card?.filled) || sent);
   return { lock, card: card?.text, files: withCard, remote, leftOut };
+}
+
+/** A command that lists no files must not let a card that was edited on the hub pull one from this disk. */
+async function dropPulledPictures(
+  opened: Map<string, ReleaseFile>,
+  own: readonly string[],
+  { folder, state }: HubRelease,
+  { findPictures, repository }: GatherContext,
+): Promise<void> {
+  const card = new TextDecoder().decode(await readWhole(folder, CARD_FILE, CARD_BYTES_MAX, []));
+  for (const file of await findPictures(card, repository))
+    if (!state.files.has(file) && !own.includes(file)) opened.delete(file);
 }
 
 /** Adds the outputs that are only in the repository, and marks the files that have an earlier version there. */
@@ -119,17 +132,29 @@ async function withHubFiles(
 ): Promise<SentFile[]> {
   const files = new Map(found.map((sent) => [sent.file, sent]));
   for (const output of lock.outputs) {
-    const [sent, there] = [files.get(output.file), findOnHub(hub, output)];
-    if (sent !== undefined && there === 'tensors' && sent.machine === undefined)
-      files.set(output.file, { ...sent, hasEarlierForm: true });
-    if (sent !== undefined || there === undefined) continue;
-    const header = there === 'tensors' ? await findHeader(path, output, context) : undefined;
-    if (there === 'tensors' && header === undefined) continue;
-    const earlier = await hub.folder.open(output.file);
-    context.opened.push(earlier);
-    files.set(output.file, hubFile(output, earlier, header));
+    const sent = files.get(output.file) ?? (await openOnHub(output, hub, path, context));
+    if (sent === undefined) continue;
+    const isLocal = files.has(output.file) && sent.machine === undefined;
+    const hasEarlierForm = isLocal && findOnHub(hub, output) === 'tensors';
+    files.set(output.file, hasEarlierForm ? { ...sent, hasEarlierForm } : sent);
   }
   return [...files.values()];
+}
+
+async function openOnHub(
+  output: LockFile['lock']['outputs'][number],
+  hub: HubRelease,
+  path: string,
+  context: GatherContext,
+): Promise<SentFile | undefined> {
+  const there = findOnHub(hub, output);
+  if (there === undefined) return undefined;
+  if (there === 'staged') return hubFile(output, undefined, undefined);
+  const header = there === 'tensors' ? await findHeader(path, output, context) : undefined;
+  if (there === 'tensors' && header === undefined) return undefined;
+  const earlier = await hub.folder.open(output.file);
+  context.opened.push(earlier);
+  return hubFile(output, earlier, header);
 }
 
 /** Undefined for a folder that is no release, of which only the card and the added files are published. */

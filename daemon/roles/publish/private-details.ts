@@ -20,8 +20,7 @@ import { readGguf } from '../inputs/inspect.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding } from '../release/release-documents.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import type { PlannedFile } from './plan-commit.ts';
-import { readSmall } from './sent-files.ts';
+import { type PlannedFile, readSmall } from './sent-files.ts';
 
 /** @throws FaultError privateText, unless it is a dry run */
 export async function checkTexts(

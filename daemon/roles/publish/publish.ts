@@ -1,7 +1,7 @@
 /**
  * Sends a release to a repository on a hub, and checks that it arrived.
  *
- *   PublishRequest ──▶ gather-files.ts ──▶ what is there ──▶ plan-commit.ts ──▶ one commit ──▶ listed as sent
+ *   PublishRequest ──▶ gather-files.ts ──▶ commit-states.ts ──▶ planCommit ──▶ one commit ──▶ listed as sent
  *
  * Every reason to refuse is found before the first byte is sent, and by a dry run.
  */
@@ -9,37 +9,47 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { CardFinding, PublishFile } from '../../../proto/events/publish-plan.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
-import { LOCK_FILE } from '../../../proto/formats/lockfile.ts';
+import type { LockFile } from '../../../proto/formats/lockfile.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import { CARD_FILE, splitCard } from '../../core/release/card/card-text.ts';
 import { withHint } from '../../core/release/card/lint-card.ts';
 import { describeChanges, listDropped } from '../../core/release/changes.ts';
-import { largeFiles } from '../../core/release/large-files.ts';
-import { releaseFiles } from '../../core/release/read-lock.ts';
+import { ATTRIBUTES_FILE, largeFiles } from '../../core/release/large-files.ts';
+import {
+  type CommitPlan,
+  type Digests,
+  hasOtherVisibility,
+  listSeenFiles,
+  planCommit,
+  type States,
+} from '../../core/release/plan-commit.ts';
 import type { Clock, Network, PublishedState, PublishTarget } from '../../ports/index.ts';
 import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
+import { assert } from '../../util/assert.ts';
+import { readGguf } from '../inputs/inspect.ts';
 import {
   type HubPorts,
   type HubRelease,
   openHubRelease,
   openRecordedTarget,
   readRepositoryRecord,
-  writeRepositoryRecord,
+  readSeen,
+  writeSeen,
 } from '../release/hub-release.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { lintHead, refuseFaulty } from '../release/release-card.ts';
 import { asFinding } from '../release/release-documents.ts';
 import { missingOf } from '../release/remote-outputs.ts';
-import { pruneHeaders } from '../release/stored-headers.ts';
+import { pruneHeaders, storeHeader } from '../release/stored-headers.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
-import { checkRepository, checkVisibility, sourcesOf } from './check-repository.ts';
+import { faultOfConflict, readStates } from './commit-states.ts';
 import { type DeletePorts, deleteUploaded } from './delete-uploaded.ts';
 import { type GatherContext, type Gathered, gatherFiles } from './gather-files.ts';
-import { ATTRIBUTES_FILE, type CommitPlan, type PlannedFile, planCommit } from './plan-commit.ts';
 import { checkHostNames, checkTexts } from './private-details.ts';
-import { readSmall } from './sent-files.ts';
+import { recordFile, seenAfter } from './records.ts';
+import { type PlannedFile, readSmall } from './sent-files.ts';
 
 export interface PublishPorts extends HubPorts, DeletePorts {
   /** @throws Error with the problem of the text */
@@ -52,13 +62,13 @@ export interface PublishPorts extends HubPorts, DeletePorts {
 
 /** What a command that has made the release itself has settled with its user. */
 export interface Settled {
-  /** What happens to the files that the repository's lockfile lists, and the new one does not. */
-  readonly dropped?: 'deleted' | 'kept';
-  /** Files that were edited on the hub, and that the folder has taken over. */
-  readonly adopted?: readonly string[];
-  /** The lockfile that the repository had before the work, if the user has agreed to replace it. */
-  readonly replaces?: string | undefined;
+  /** Whether no batch follows. */
+  readonly isLast: boolean;
+  /** The files of others that the repository had before the work, and that the user has agreed to replace. */
+  readonly agreed: Digests;
 }
+
+type SettledRequest = PublishRequest & { readonly settled: Settled | undefined };
 
 // A line for each file of the largest repositories.
 const ATTRIBUTES_BYTES_MAX: number = 4 * 1024 * 1024;
@@ -69,10 +79,10 @@ export async function publish(
   ports: PublishPorts,
   report: Report,
   drain: AbortSignal,
-  settled: Settled = {},
+  settled?: Settled,
 ): Promise<void> {
   const target = await openTarget(request, ports);
-  const publication = new Publication({ ...request, ...settled }, target, ports, report, drain);
+  const publication = new Publication({ ...request, settled }, target, ports, report, drain);
   try {
     await publication.run();
   } catch (error) {
@@ -94,8 +104,20 @@ async function openTarget(
   return openRecordedTarget(record, hub, ports);
 }
 
+interface Commit {
+  readonly outDir: string;
+  readonly lock: LockFile | undefined;
+  readonly states: States;
+  readonly plan: CommitPlan;
+  /** All that the repository should have afterwards, sorted by name. */
+  readonly files: readonly PlannedFile[];
+}
+
+const totalBytes = (files: readonly PlannedFile[]): number =>
+  files.reduce((sum, { bytes }) => sum + bytes, 0);
+
 class Publication {
-  readonly #request: PublishRequest & Settled;
+  readonly #request: SettledRequest;
   readonly #ports: PublishPorts;
   readonly #report: Report;
   readonly #signal: AbortSignal;
@@ -105,9 +127,10 @@ class Publication {
   /** Undefined if the repository does not exist, or a dry run cannot reach it. */
   #hub: HubRelease | undefined;
   #isReachable = true;
+  #uploadedBytes = 0;
 
   constructor(
-    request: PublishRequest & Settled,
+    request: SettledRequest,
     target: PublishTarget,
     ports: PublishPorts,
     report: Report,
@@ -122,42 +145,39 @@ class Publication {
   }
 
   async run(): Promise<void> {
-    const { clock, sha256 } = this.#ports;
-    const { repository } = this.#target;
+    const { clock } = this.#ports;
+    const { repository, hubUrl } = this.#target;
     const { confirmed, dryRun, preview, prune = false } = this.#request;
-    const [target, signal] = [this.#target, this.#signal];
     const startMs = clock.now();
     if ((confirmed || preview) && this.#request.hub?.token === undefined) {
       throw new FaultError(publishFaults.noToken);
     }
     const folder = await this.#ports.openRelease(this.#request.folder);
     const release = await this.#gather(folder);
-    const [existing, isReachable] = [this.#hub?.state, this.#isReachable];
-    const isPrivate = await this.#checkRepository(folder, release);
-    const prunes = (file: string): boolean => prune || this.#isDeleted(file);
-    const plan = await planCommit(release.files, existing, { target, sha256, prunes, signal });
-    const card = await this.#checkCard(release, isReachable);
+    const commit = await this.#plan(folder.path, release);
+    const { plan, files } = commit;
+    const card = await this.#checkCard(release, this.#isReachable);
     this.#report({
       type: 'publish',
       repository,
-      hubUrl: target.hubUrl,
-      private: isPrivate,
-      ...(isReachable ? { exists: existing !== undefined } : {}),
-      files: await describeFiles(plan.files),
+      hubUrl,
+      private: plan.isPrivate,
+      ...(this.#isReachable ? { exists: this.#hub !== undefined } : {}),
+      files: await describeFiles(files),
       leftOut: release.leftOut,
       stale: { files: plan.stale, prune },
       foreign: plan.foreign,
       card,
     });
     refuseFaulty(CARD_FILE, card);
-    this.#refuseLosses(release, plan);
+    const dropped = this.#refuseLosses(release, plan);
     await checkTexts(release.files, release.lock, this.#request, this.#report);
-    if (!isPrivate) await checkHostNames(plan.files, release.lock, this.#hub?.lockDigest);
-    await this.#checkRemoteOutputs(release, plan);
-    if (confirmed) {
-      const parent = existing ?? (await this.#create(isPrivate));
-      await this.#send(folder.path, release, plan, parent, isPrivate);
-    } else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
+    if (!plan.isPrivate) await checkHostNames(files, release.lock, this.#hub?.lockDigest);
+    await this.#checkRemoteOutputs(release, files);
+    if (!confirmed && !dryRun) throw new FaultError(publishFaults.notConfirmed);
+    // Types that a later batch makes again must not leave the repository in between.
+    const isWaiting = dropped.length > 0 && this.#request.settled?.isLast === false;
+    if (confirmed) await (isWaiting ? this.#stage(commit) : this.#send(commit));
     this.#report(doneEvent(clock, startMs));
   }
 
@@ -165,24 +185,35 @@ class Publication {
     for (const file of this.#opened) await file.close();
   }
 
-  #isDeleted(file: string): boolean {
-    const published = this.#hub?.lockFile;
-    if (this.#request.dropped !== 'deleted' || published === undefined) return false;
-    return releaseFiles(published).some((listed) => listed.file === file);
+  async #plan(outDir: string, { lock, files: gathered }: Gathered): Promise<Commit> {
+    const { settled, prune, overwrite, ...visibility } = this.#request;
+    const asked = {
+      private: visibility.private,
+      public: visibility.public,
+      files: new Map(gathered.map(({ file, sha256 }) => [file, sha256])),
+      origins: this.#isReachable ? lock?.lock : undefined,
+      deletes: settled ? 'unlisted' : prune ? 'all' : 'none',
+      agreed: settled?.agreed ?? (overwrite ? 'all' : new Map()),
+    } as const;
+    const place = { outDir, target: this.#target, hub: this.#hub };
+    const states = await readStates(place, asked, this.#ports, this.#signal);
+    const plan = planCommit(states);
+    const files = gathered.flatMap((sent) => {
+      const state = plan.states.get(sent.file);
+      return state === undefined ? [] : { ...sent, state };
+    });
+    files.push(recordFile(files, plan, states.hub, this.#ports.sha256));
+    files.sort((a, b) => (a.file < b.file ? -1 : 1));
+    return { outDir, lock, states, plan, files };
   }
 
-  /** @throws FaultError foreignFiles, dropsTypes */
-  #refuseLosses({ lock }: Gathered, plan: CommitPlan): void {
-    const { overwrite, prune, dropped, adopted = [] } = this.#request;
-    if (overwrite === true) return;
-    const file = this.#target.repository;
-    const conflicts = plan.conflicts.filter((each) => !adopted.includes(each));
-    if (conflicts.length > 0)
-      throw new FaultError(publishFaults.foreignFiles, { file, why: conflicts.join(', ') });
-    const published = this.#hub?.lockFile;
-    if (prune || dropped || published === undefined || lock === undefined) return;
-    const types = listDropped(published.lock, lock.lock);
-    if (types.length === 0) return;
+  /** @returns the types that leave the card */
+  #refuseLosses({ lock }: Gathered, { conflicts: [conflict] }: CommitPlan): string[] {
+    const { overwrite, prune, settled } = this.#request;
+    const [file, published] = [this.#target.repository, this.#hub?.lockFile];
+    if (conflict !== undefined) throw faultOfConflict(conflict, file, this.#hub?.state.isPrivate);
+    const types = published && lock ? listDropped(published.lock, lock.lock) : [];
+    if (types.length === 0 || overwrite || prune || settled) return types;
     const hint = publishFaults.dropsTypes.hint.replace('ORG/NAME', file);
     throw new FaultError(publishFaults.dropsTypes, { file, why: types.join(', '), hint });
   }
@@ -192,18 +223,20 @@ class Publication {
       ...this.#ports,
       repository: this.#target.repository,
       network: this.#ports.network(),
-      mayHaveParts: this.#request.dropped !== undefined,
+      isStep: this.#request.settled !== undefined,
       opened: this.#opened,
       progress: this.#progress,
       report: this.#report,
       signal: this.#signal,
     };
-    return await gatherFiles(folder, this.#request, context, () => this.#listHub());
+    return await gatherFiles(folder, this.#request, context, () => this.#listHub(folder));
   }
 
-  async #listHub(): Promise<HubRelease | undefined> {
+  async #listHub({ path }: ReleaseFolder): Promise<HubRelease | undefined> {
     try {
-      this.#hub = await openHubRelease(this.#target, this.#ports.sha256, this.#signal);
+      const hub = await openHubRelease(this.#target, this.#ports.sha256, this.#signal);
+      const { staged } = await readSeen(path, this.#target, this.#ports);
+      this.#hub = hub && { ...hub, staged };
       return this.#hub;
     } catch (error) {
       // It cannot be reached, or the user asked to stay offline.
@@ -220,20 +253,6 @@ class Publication {
     }
   }
 
-  /** @returns whether the repository is private, or is to be */
-  async #checkRepository({ path }: ReleaseFolder, { lock, files }: Gathered): Promise<boolean> {
-    const [request, hub] = [this.#request, this.#hub];
-    if (!this.#isReachable) return request.public !== true;
-    const wanted = {
-      ...request,
-      lockDigest: files.find(({ file }) => file === LOCK_FILE)?.sha256,
-      sources: lock && sourcesOf(lock.lock),
-      replaces: request.overwrite ? hub?.lockDigest : request.replaces,
-    };
-    const record = await readRepositoryRecord(path, this.#ports);
-    return await checkRepository(this.#target, { record, hub, wanted }, this.#signal);
-  }
-
   /** If the hub checks cards, it decides, and what our own check finds is only a warning. */
   async #checkCard({ card, lock }: Gathered, isReachable: boolean): Promise<CardFinding[]> {
     if (card === undefined) return [{ severity: 'fault', text: `there is no ${CARD_FILE}` }];
@@ -247,7 +266,7 @@ class Publication {
   }
 
   /** Half a release helps nobody. */
-  async #checkRemoteOutputs({ remote }: Gathered, { files }: CommitPlan): Promise<void> {
+  async #checkRemoteOutputs({ remote }: Gathered, files: readonly PlannedFile[]): Promise<void> {
     const isSent = new Set(files.flatMap(({ file, state }) => (state === 'same' ? [] : [file])));
     const wanted = remote.filter(({ output }) => isSent.has(output.file));
     const missing = await missingOf(wanted, this.#signal);
@@ -262,49 +281,72 @@ class Publication {
     await this.#target.create(isPrivate);
     const created = await this.#listVisible();
     const asked = { ...this.#request, private: isPrivate };
-    checkVisibility(this.#target.repository, asked, created.isPrivate ?? isPrivate);
-    return created;
+    if (!hasOtherVisibility(asked, created.isPrivate ?? isPrivate)) return created;
+    throw faultOfConflict({ kind: 'visibility' }, this.#target.repository, created.isPrivate);
   }
 
-  async #send(
-    path: string,
-    { lock }: Gathered,
-    { files, deleted }: CommitPlan,
-    parent: PublishedState,
-    isPrivate: boolean,
-  ): Promise<void> {
-    const { repository } = this.#target;
+  /** Begins the progress of an upload. */
+  #transferOf(files: readonly PlannedFile[]) {
+    this.#progress.begin('publish', totalBytes(files));
+    return {
+      onBytes: (part: number) => {
+        this.#uploadedBytes += part;
+        this.#progress.add(part);
+      },
+      onSkipped: (part: number) => this.#progress.addEarlier(part),
+      notify: (text: string) => this.#report({ type: 'notice', text }),
+      signal: this.#signal,
+    };
+  }
+
+  /** Sends the outputs to the storage, where they wait for the commit of the last batch. */
+  async #stage({ outDir: path, lock, states: { seen, hub }, plan, files }: Commit): Promise<void> {
+    assert(lock !== undefined, 'a batch is a release');
+    const outputs = files.filter(({ file }) => lock.lock.outputs.some((one) => one.file === file));
+    await this.#target.stage(outputs, this.#transferOf(outputs));
+    const stored = await this.#target.findStored(outputs, this.#signal);
+    const lost = outputs.find(({ sha256 }) => !stored.has(sha256));
+    if (lost !== undefined) throw new FaultError(publishFaults.notReceived, { file: lost.file });
+    for (const sent of outputs.filter(({ machine }) => machine === undefined)) {
+      const { dataStart } = await readGguf(sent, sent.file);
+      await storeHeader(path, await readSmall(sent, dataStart - 1), this.#ports);
+    }
+    // The user has agreed to replace what the repository has now, and the later batches need to know that.
+    const agreed = Object.fromEntries([...plan.overwritten].map(([file, is = '']) => [file, is]));
+    const next = { lock: this.#hub?.lockDigest, files: { ...listSeenFiles(seen, hub), ...agreed } };
+    await writeSeen(path, this.#target, { ...next, staged: [...stored] }, this.#ports);
+    await deleteUploaded({ path, lock: lock.lock, files: outputs }, this.#ports, this.#report);
+  }
+
+  async #send({ outDir: path, lock, states, plan, files }: Commit): Promise<void> {
+    const [{ repository }, { isPrivate, deleted }] = [this.#target, plan];
+    const parent = this.#hub?.state ?? (await this.#create(isPrivate));
     const sent = files.filter(({ state }) => state !== 'same');
-    const bytes = sent.reduce((sum, file) => sum + file.bytes, 0);
     const title = lock
       ? describeChanges(this.#hub?.lockFile?.lock, lock.lock)
       : `Upload ${sent.length} files with quantd`;
-    let uploadedBytes = 0;
-    this.#progress.begin('publish', bytes);
+    const transfer = this.#transferOf(sent);
+    const commit = { title: this.#request.message ?? title, parent: parent.commit, deleted };
     const made =
       sent.length + deleted.length === 0
         ? undefined
-        : await this.#target.send(sent, {
-            title: this.#request.message ?? title,
-            parent: parent.commit,
-            deleted,
-            onBytes: (part) => {
-              uploadedBytes += part;
-              this.#progress.add(part);
-            },
-            onSkipped: (part) => this.#progress.addEarlier(part),
-            notify: (text) => this.#report({ type: 'notice', text }),
-            signal: this.#signal,
-          });
+        : await this.#target.send(sent, { ...commit, ...transfer });
     const received = await this.#received(files, deleted);
     if (lock !== undefined) {
-      const digest = files.find(({ file }) => file === LOCK_FILE)?.sha256;
-      const record = () => writeRepositoryRecord(path, this.#target, digest, this.#ports);
+      const record = () =>
+        writeSeen(path, this.#target, seenAfter(files, lock, states, plan), this.#ports);
       // A read-only folder can be published too, but the outputs must not go without this record.
       await (this.#request.deleteUploaded ? record() : asFinding([], record));
       await asFinding([], () => pruneHeaders(path, [], this.#ports));
+      const confirmed = files.filter(
+        ({ file, sha256 }) => received.files.get(file)?.sha256 === sha256,
+      );
       if (this.#request.deleteUploaded)
-        await deleteUploaded({ path, lock: lock.lock, files }, received, this.#ports, this.#report);
+        await deleteUploaded(
+          { path, lock: lock.lock, files: confirmed },
+          this.#ports,
+          this.#report,
+        );
     }
     this.#report({
       type: 'published',
@@ -313,8 +355,8 @@ class Publication {
       commit: received.commit,
       url: made?.url ?? `${this.#target.hubUrl}/${repository}`,
       files: sent.length,
-      bytes,
-      uploadedBytes,
+      bytes: totalBytes(sent),
+      uploadedBytes: this.#uploadedBytes,
       deleted: deleted.length,
     });
   }

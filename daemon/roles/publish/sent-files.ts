@@ -7,6 +7,7 @@
  * the file's SHA-256 for good.
  */
 
+import type { PublishFile } from '../../../proto/events/publish-plan.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -20,6 +21,8 @@ import { withHeader } from '../release/stored-headers.ts';
 // As much as an upload reads at a time. The digests of a terabyte then take 64 MB.
 const PIECE_BYTES: number = 256 * 1024;
 const DIGEST_BYTES = 16;
+
+export type PlannedFile = SentFile & Pick<PublishFile, 'state'>;
 
 interface Context {
   readonly sha256: Sha256;
@@ -84,14 +87,17 @@ export function remoteFile({ output, reader }: RemoteFile): SentFile {
 
 /**
  * An output that is only in the repository. The upload hashes it on its way, if it has a new header.
+ * @param earlier undefined if only the storage has it
  * @param header undefined if the repository has the whole file
  */
 export function hubFile(
   { file, bytes, sha256 }: LockedOutput,
-  earlier: ReleaseFile,
+  earlier: ReleaseFile | undefined,
   header: Uint8Array | undefined,
 ): SentFile {
   const sent = { file, bytes, sha256, machine: 'the hub' };
+  const lost = new FaultError(publishFaults.notReceived, { file, why: 'the storage has lost it' });
+  if (earlier === undefined) return { ...sent, read: () => Promise.reject(lost) };
   if (header === undefined) return { ...sent, read: earlier.read };
   const read = withHeader(header, bytes, earlier);
   return { ...sent, hasEarlierForm: true, newHeader: header, read };

@@ -23,6 +23,7 @@ import { pureFiles } from '../../core/release/read-lock.ts';
 import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import { RECIPE_FILE, TEMPLATE_FILE } from '../../core/release/shell.ts';
 import { orderOutputs } from '../../core/release/update/order-outputs.ts';
+import { whyOtherInputs } from '../../core/run/compare-inputs.ts';
 import type { FolderFiles, MergedParts, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
@@ -48,6 +49,8 @@ import { putOllama } from './put-ollama.ts';
 import { gatherClaims } from './rebuilders.ts';
 import { recordChanges } from './record-changes.ts';
 import { putCard, readSourceCard } from './release-card.ts';
+import { digestRelease, type ReleaseDigests } from './release-digests.ts';
+import { asFinding } from './release-documents.ts';
 import { recordGpus } from './release-gpu.ts';
 import type { ReleaseInputs } from './release-inputs.ts';
 import type { Making, ReleasePorts } from './release-ports.ts';
@@ -85,6 +88,8 @@ export interface ReleaseParts {
   /** The release that the folder had before. */
   readonly existing: LockFile | undefined;
   readonly carried: CarriedOutputs | undefined;
+  /** The SHA-256 of each file with weights, if outputs are carried: a run knows only those that it reads. */
+  readonly weights: ReadonlyMap<string, string> | undefined;
   /** The head that is asked for, or else the one that the folder has. */
   readonly head: PlannedHead | undefined;
   readonly keptHead: LockedHead | undefined;
@@ -126,6 +131,7 @@ export class ReleaseWriter {
     lock.mtp = head?.source ?? (outputs.some(this.#isHead) ? this.#existing?.mtp : undefined);
     lock.earlier = carried && (await putEarlierLocks(carried, lock.quantd, folder));
     await this.#addScores(lock);
+    lock.inputs = await this.#digestInputs(lock);
     const before = { outDir, existing: this.#existing, headers: this.#headers };
     lock.changes =
       this.#making.previous?.changes ?? (await recordChanges(lock, before, this.#ports));
@@ -150,6 +156,11 @@ export class ReleaseWriter {
 
   get #existing(): PureLock | undefined {
     return this.#parts.existing?.lock;
+  }
+
+  /** The SHA-256 of each file with weights. */
+  get #weights(): ReadonlyMap<string, string> {
+    return this.#parts.weights ?? this.#made?.result.blocks.plan.fileDigests ?? new Map();
   }
 
   /** After a run it has the mixes that were found. */
@@ -205,7 +216,6 @@ export class ReleaseWriter {
     const { source, described, carried, inputs } = this.#parts;
     const { build, selfTests, sha256 } = this.#ports;
     const earlier = carried?.earlier.lockFile.lock;
-    const digests = this.#made?.result.blocks.plan.fileDigests;
     return pureLockOf({
       ...measurement,
       probed: this.#made?.result.imatrix.probed ?? earlier?.probed,
@@ -220,7 +230,7 @@ export class ReleaseWriter {
       options: await this.#putOptions(),
       source: {
         ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
-        files: await inputs.sourceFiles(source, digests, licenseFile, earlier),
+        files: await inputs.sourceFiles(source, this.#weights, licenseFile),
       },
       base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
     });
@@ -254,11 +264,25 @@ export class ReleaseWriter {
     if (run && result) {
       lock.outputs = delivered
         ? withScores(result, lock, delivered.scores)
-        : await scoreOutputs(run, result, lock, this.#existing);
+        : await scoreOutputs(run, result, lock, await this.#findScoredAlike(lock));
     }
     const searched = run?.spec.expected.search?.targets ?? [];
     const earlier = this.#making.previous ?? this.#existing;
     Object.assign(lock, recordGpus(lock, searched, this.#parts.asked, earlier));
+  }
+
+  #digestInputs(lock: Unlisted): Promise<ReleaseDigests> {
+    const { described } = this.#parts;
+    return digestRelease(lock, described, this.#weights, this.#ports, this.#making.drain);
+  }
+
+  /** The release that the folder had before, unless its scores were computed from other inputs. */
+  async #findScoredAlike(lock: Unlisted): Promise<PureLock | undefined> {
+    const existing = this.#existing;
+    if (existing?.inputs?.score === undefined || existing.quantd !== lock.quantd) return undefined;
+    const scored = { ...lock, outputs: existing.outputs };
+    const now = await asFinding([], () => this.#digestInputs(scored));
+    return now && whyOtherInputs(existing.inputs, now) === undefined ? existing : undefined;
   }
 
   #gatherComparisons(lock: Unlisted): Promise<Comparison[]> {

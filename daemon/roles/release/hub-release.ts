@@ -43,9 +43,11 @@ export interface HubRelease {
   /** Undefined if the repository has none that this version can read. */
   readonly lockFile: LockFile | undefined;
   readonly lockDigest: string | undefined;
+  /** As in the folder's record. */
+  readonly staged?: readonly string[] | undefined;
 }
 
-export async function readHubRelease(
+async function readHubRelease(
   { repository }: PublishTarget,
   state: PublishedState,
   sha256: Sha256,
@@ -97,14 +99,15 @@ function folderOf(repository: string, state: PublishedState): ReleaseFolder {
   };
 }
 
-/** `tensors`: the repository has them behind another header. */
+/** `tensors`: the repository has them behind another header. `staged`: its storage has the file, but no commit. */
 export function findOnHub(
   hub: HubRelease | undefined,
   output: LockedOutput,
-): 'file' | 'tensors' | undefined {
+): 'file' | 'staged' | 'tensors' | undefined {
   const listed = hub?.state.files.get(output.file)?.sha256;
-  if (listed === undefined) return undefined;
   if (listed === output.sha256) return 'file';
+  if (hub?.staged?.includes(output.sha256)) return 'staged';
+  if (listed === undefined) return undefined;
   const earlier = hub?.lockFile?.lock.outputs.find(({ file }) => file === output.file);
   return earlier?.sha256 === listed && hasSameTensors(earlier, output) ? 'tensors' : undefined;
 }
@@ -121,13 +124,25 @@ export async function readRepositoryRecord(
   });
 }
 
-export async function writeRepositoryRecord(
+type Seen = Pick<RepositoryRecord, 'lock' | 'files' | 'staged'>;
+
+/** What the folder last saw of this repository. */
+export async function readSeen(
   path: string,
   { hubUrl, repository }: PublishTarget,
-  lock: string | undefined,
+  ports: Pick<HubPorts, 'openFolder'>,
+): Promise<Seen> {
+  const record = await readRepositoryRecord(path, ports);
+  return record?.repository === repository && record.hubUrl === hubUrl ? record : {};
+}
+
+export async function writeSeen(
+  path: string,
+  { hubUrl, repository }: PublishTarget,
+  { lock, files, staged }: Seen,
   { openFolder }: Pick<HubPorts, 'openFolder'>,
 ): Promise<void> {
-  const record: RepositoryRecord = { schema: REPOSITORY_SCHEMA, hubUrl, repository, lock };
+  const record = { schema: REPOSITORY_SCHEMA, hubUrl, repository, lock, files, staged };
   await openFolder(path).write(REPOSITORY_FILE, encoded(`${JSON.stringify(record)}\n`));
 }
 

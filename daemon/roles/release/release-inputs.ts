@@ -20,7 +20,6 @@ import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
-import { isWeightFile } from '../../core/release/update/same-tensors.ts';
 import type { FolderFiles, MergedParts, Source } from '../../ports/index.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { digestFiles, wantedFiles } from '../inputs/fingerprint.ts';
@@ -246,39 +245,28 @@ export class ReleaseInputs {
     return readGivenFile(given, this.#ports.openFile);
   }
 
-  /** The files of the source and of its base, as a lockfile that carries outputs of `earlier` would list them. */
+  /** The files of the source and of its base as a lockfile would list them, and the digests of the weights. */
   async listNow(
     { source, progress }: Pick<Session, 'source' | 'progress'>,
     described: DescribedSource,
-    earlier: PureLock,
-  ): Promise<{ readonly source: SourceFiles; readonly base: SourceFiles }> {
+  ) {
     const [licenseFile] = this.copies;
-    const { merged } = source;
-    const weights = merged ? [] : wantedFiles(modelRead(described), described.files);
-    const digests = await digestFiles(source, weights, progress, this.#signal);
+    const wanted = wantedFiles(modelRead(described), described.files);
+    const weights = await digestFiles(source, wanted, progress, this.#signal);
     return {
-      source: await this.sourceFiles(source, digests, licenseFile, earlier),
-      base: merged ? await this.baseFiles(merged, licenseFile) : [],
+      weights,
+      source: await this.sourceFiles(source, weights, licenseFile),
+      base: source.merged ? await this.baseFiles(source.merged, licenseFile) : [],
     };
   }
 
-  /**
-   * Every file of the source that determines a byte of the release; of an adapter, without its base.
-   * @param digests of the weights that a run has read
-   * @param earlier the release whose outputs are carried, and whose weights therefore count too
-   */
+  /** Every file of the source that determines a byte of the release; of an adapter, without its base. */
   sourceFiles(
     source: Source,
-    digests: ReadonlyMap<string, string> | undefined,
+    weights: ReadonlyMap<string, string>,
     licenseFile: string | undefined,
-    earlier?: PureLock,
   ): Promise<SourceFiles> {
     const { merged } = source;
-    const carried = earlier?.source.files.filter(isWeightFile) ?? [];
-    const weights = new Map<string, string | undefined>([
-      ...carried.map(({ file }) => [file, undefined] as const),
-      ...(digests ?? []),
-    ]);
     if (merged === undefined) return this.#listFiles(source, weights, licenseFile);
     const own = [ADAPTER_FILE, merged.weightsFile].map((file) => [file, undefined] as const);
     return this.#listFiles(merged.adapter, new Map(own), licenseFile);

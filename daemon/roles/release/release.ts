@@ -99,7 +99,7 @@ async function findBatch(
   ports: ReleasePorts,
   context: ReleaseContext,
 ): Promise<number> {
-  const updating = context.updating && { ...context.updating, onPlanned: () => true };
+  const updating = context.updating && { ...context.updating, onPlanned: async () => true };
   const quiet = { ...context, updating, report: () => undefined };
   for (let batch = Number.MAX_SAFE_INTEGER; ;) {
     const { entries, fits } = await withProducer(
@@ -291,6 +291,7 @@ class ReleaseProducer {
       outDir,
       existing: lockFile,
       carried: plan.carried,
+      weights: plan.weights,
       head,
       keptHead: joined.keptHead,
       inputs,

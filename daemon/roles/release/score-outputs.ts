@@ -14,7 +14,6 @@ import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
-import { hasImprovedOutputs } from '../../core/release/lock.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -29,7 +28,7 @@ type Lock = Omit<PureLock, 'files'>;
 
 /**
  * The outputs with their scores, and with the overflows that those or the imatrix show.
- * @param existing the release that the folder had before
+ * @param existing the release that the folder had before, if it was scored on the same inputs
  */
 export async function scoreOutputs(
   run: Run,
@@ -147,27 +146,15 @@ function reusableScore(
   lock: Lock,
   files: readonly string[],
 ): LockedOutput['score'] {
-  const output = existing.outputs.find(({ file }) => file === files[0]);
+  const [before, now] = [existing, lock].map(({ outputs }) =>
+    outputs.filter(({ file }) => files.includes(file)),
+  );
+  const [first] = before ?? [];
   // Its overflows may come from an imatrix that the release no longer has.
-  if (output?.overflows !== undefined) return undefined;
-  return inputsOf(existing, files) === inputsOf(lock, files) ? output?.score : undefined;
-}
-
-/** Everything that determines the score of the output with these files. */
-function inputsOf(
-  { quantd, source, base, options, outputs }: Lock,
-  files: readonly string[],
-): string {
-  return canonicalJson([
-    quantd,
-    [...source.files, ...(base?.files ?? [])].filter(
-      ({ file }) => !/^(README|LICENSE|COPYING)/.test(file),
-    ),
-    options.scoreChunks ?? 0,
-    hasImprovedOutputs(options),
-    options.overrideKv,
-    outputs.filter(({ file }) => files.includes(file)).map(({ tensors }) => tensors),
-  ]);
+  if (first?.overflows !== undefined) return undefined;
+  const tensorsOf = (parts: readonly LockedOutput[] = []) =>
+    canonicalJson(parts.map(({ tensors }) => tensors));
+  return tensorsOf(before) === tensorsOf(now) ? first?.score : undefined;
 }
 
 /** Errors in the config, tensors, metadata, purpose or vocabulary: the same on every machine, every time. */

@@ -18,6 +18,7 @@ import { isDerivedKey, listChangedKeys, listSettings } from '../../core/plan/hea
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { hasTensorsOf } from '../../core/plan/previous-output.ts';
 import { isSafeTypeOf } from '../../core/recipe/safe-types.ts';
+import { OTHER_WEIGHTS, WITHOUT_IMATRIX, whyOtherInputs } from '../../core/run/compare-inputs.ts';
 import { trialFile } from '../../core/run/disk-use.ts';
 import {
   listOutputFiles,
@@ -166,9 +167,8 @@ async function checkInputs(run: CheckedRun, existing: readonly ExistingOutput[])
   const wanted = await digestInputs(run, outputs, given);
   for (const [at, { output, record }] of recorded.entries()) {
     assert(record?.inputs !== undefined && wanted[at] !== undefined, 'both have inputs');
-    const why = compareInputs(record.inputs, wanted[at]);
-    const isRetrained =
-      run.source.merged !== undefined && record.inputs.weights !== wanted[at].weights;
+    const why = whyOtherInputs(record.inputs, wanted[at]);
+    const isRetrained = run.source.merged !== undefined && why === OTHER_WEIGHTS;
     if (why !== undefined) throw conflict(output.file, isRetrained ? ADAPTER_CHANGED : why);
   }
 }
@@ -176,27 +176,6 @@ async function checkInputs(run: CheckedRun, existing: readonly ExistingOutput[])
 /** The types of a mix are not known before its search, which finds the file's again if the inputs are the same. */
 function withItsTypes({ output, gguf }: ExistingOutput): OutputPlan {
   return { ...output, types: new Map(gguf.tensors.map(({ name, type }) => [name, type])) };
-}
-
-/** @returns why the tensors differ, if they do */
-function compareInputs(found: TensorInputs, wanted: TensorInputs): string | undefined {
-  if (found.weights !== wanted.weights) return 'it was made from other weights';
-  const isSame =
-    wanted.calibration === undefined
-      ? found.importance === wanted.importance && hasImatrix(found) === hasImatrix(wanted)
-      : found.calibration === wanted.calibration;
-  if (isSame) return undefined;
-  if (!hasImatrix(found)) return WITHOUT_IMATRIX;
-  return hasImatrix(wanted)
-    ? 'it was made with another calibration, imatrix or refining'
-    : WITH_IMATRIX;
-}
-
-const WITHOUT_IMATRIX = 'it was made without an imatrix';
-const WITH_IMATRIX = 'it was made with an imatrix';
-
-function hasImatrix({ calibration, importance }: TensorInputs): boolean {
-  return (calibration ?? importance) !== undefined;
 }
 
 /** Without a record of its inputs, only the header says how a file was calibrated. */
@@ -290,7 +269,7 @@ export async function checkMatrix(
       calibration,
     );
   }
-  const why = compareInputs(record.inputs, await digestOwn());
+  const why = whyOtherInputs(record.inputs, await digestOwn());
   if (why !== undefined) throw conflict(file, why);
 }
 

@@ -9,7 +9,7 @@
 import type { TensorInputs } from '../../../proto/formats/output-records.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
-import { type Field, runId } from '../../core/ids/unit-id.ts';
+import { type Field, hex, runId } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { tokenEmbedding } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
@@ -56,16 +56,16 @@ export async function digestInputs(
 ): Promise<TensorInputs[]> {
   const { spec, described, text, ports } = run;
   const digests = await run.digests();
-  const modelWeights = digestWeights(described, described.model.tensors, digests, ports);
+  const modelWeights = digestTensorSources(described, described.model.tensors, digests, ports);
   const calibration =
     text && spec.calibration && digestCalibration(spec.calibration, text, described, ports);
   return outputs.map((output): TensorInputs => {
     if (isCompanion(output.file, described.name)) {
       const own = modelRead(described).tensors.filter(({ name }) => output.types.has(name));
-      return { weights: digestWeights(described, own, digests, ports) };
+      return digestTensorSources(described, own, digests, ports);
     }
     const weighted = listWeighted(run, output);
-    if (weighted.length === 0) return { weights: modelWeights };
+    if (weighted.length === 0) return modelWeights;
     const digest = (fields: readonly Field[]): string =>
       runId(ports.sha256, [
         canonicalJson([output.isRefined === true, output.isScaled === true, weighted]),
@@ -73,7 +73,7 @@ export async function digestInputs(
       ]);
     const values = weighted.flatMap((name) => importance?.tensors.get(name)?.digests ?? []);
     return {
-      weights: modelWeights,
+      ...modelWeights,
       calibration: calibration && digest([calibration]),
       importance: importance && digest(values),
     };
@@ -88,19 +88,49 @@ export function digestMatrixInputs(
   ports: InputPorts,
 ): TensorInputs {
   return {
-    weights: digestWeights(described, described.model.tensors, digests, ports),
+    ...digestTensorSources(described, described.model.tensors, digests, ports),
     calibration: digestCalibration(request, text, described, ports),
   };
 }
 
-function digestWeights(
+export function digestTensorSources(
   { model, files }: DescribedSource,
   tensors: readonly ModelTensor[],
   digests: ReadonlyMap<string, string>,
+  ports: InputPorts,
+): Pick<TensorInputs, 'weights' | 'layout'> {
+  const used = wantedFiles({ ...model, tensors }, files);
+  const sources = tensors.map(({ name, shape, source }) => [name, shape, source]);
+  return {
+    weights: runId(ports.sha256, used.map(({ file }) => digests.get(file) ?? '').sort()),
+    layout: digestValues(sources, digests, ports),
+  };
+}
+
+/** A file counts by its digest, so that it may get another name. */
+export function digestValues(
+  values: unknown,
+  digests: ReadonlyMap<string, string>,
   { sha256 }: InputPorts,
 ): string {
-  const used = wantedFiles({ ...model, tensors }, files);
-  return runId(sha256, used.map(({ file }) => digests.get(file) ?? '').sort());
+  const text = JSON.stringify(values, (key, value: unknown) => {
+    if (key === 'file' && typeof value === 'string') return digests.get(value);
+    if (!ArrayBuffer.isView(value)) return typeof value === 'bigint' ? String(value) : value;
+    return hex(sha256(new Uint8Array(value.buffer, value.byteOffset, value.byteLength)));
+  });
+  return runId(sha256, [text]);
+}
+
+// Every setting of RoPE shows in so many positions.
+const FORWARD_POSITIONS = 64;
+
+export function digestForward(
+  described: DescribedSource,
+  { sha256, selfTests }: InputPorts,
+): string {
+  const forward = forwardOf(measuredOf(described));
+  const model = { layers: [...forward.layers, forward.head], positions: FORWARD_POSITIONS };
+  return arithmeticOf(sha256, forward, model, selfTests.operations);
 }
 
 /** Options that only add entries to an imatrix, or Gram matrices, leave the other entries as they are. */

@@ -11,7 +11,7 @@ import type { HubAccess, RunRequest } from '../../../proto/requests/requests.ts'
 import type { Model } from '../../core/models/family.ts';
 import { recipeFaults } from '../../core/recipe/faults.ts';
 import { rowsOf } from '../../core/release/card/card-rows.ts';
-import { listEntries, listRemaining, withEntries } from '../../core/release/update/change-types.ts';
+import { listEntries, listLayouts, withEntries } from '../../core/release/update/change-types.ts';
 import { describeHeaders } from '../inputs/open-layout.ts';
 import { readExistingLock } from '../release/existing-release.ts';
 import { openPlace } from '../release/hub-release.ts';
@@ -62,7 +62,7 @@ export async function withLikeRelease(
   const lock = isRelease ? (await readExistingLock(folder))?.lock : undefined;
   if (folder === undefined || lock === undefined) return request;
   checkSameKind(lock, (await describeHeaders(request, ports, signal)).model, given);
-  const entries = listRemaining(lock, []);
+  const entries = listLayouts(lock);
   const added = listEntries(request).filter(({ name }) =>
     entries.every((one) => one.name !== name),
   );

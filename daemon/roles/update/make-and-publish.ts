@@ -10,20 +10,18 @@ import { LOCK_BYTES_MAX, LOCK_FILE } from '../../../proto/formats/lockfile.ts';
 import { MODEL_PLACEHOLDER, type Publishing } from '../../../proto/requests/publishing.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import type { Entry } from '../../core/release/update/change-types.ts';
+import type { Digests } from '../../core/release/plan-commit.ts';
+import { type Entry, listEntries } from '../../core/release/update/change-types.ts';
 import { describeHeaders } from '../inputs/open-layout.ts';
-import { checkRepository } from '../publish/check-repository.ts';
-import {
-  openHubRelease,
-  readRepositoryRecord,
-  writeRepositoryRecord,
-} from '../release/hub-release.ts';
+import { readExistingLock } from '../release/existing-release.ts';
+import { listWrittenFiles } from '../release/guarded-folder.ts';
+import { openHubRelease, readSeen, writeSeen } from '../release/hub-release.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding, readWhole } from '../release/release-documents.ts';
 import { releaseDestination } from '../runs/output-paths.ts';
 import type { Origin } from '../shared/source-origin.ts';
 import { addBatches } from './update.ts';
-import { type UpdatePorts, upload, withOneEnd } from './upload.ts';
+import { planEarly, type UpdatePorts, upload, withOneEnd } from './upload.ts';
 
 /** Makes the folder, here or on other machines. @returns the entries that are left for later batches */
 export type Make = (
@@ -46,46 +44,56 @@ export async function makeAndPublish(
   const { outDir } = releaseDestination(request.out, name);
   const repository = wanted.repository?.replaceAll(MODEL_PLACEHOLDER, name) ?? '';
   const publishing = { ...wanted, repository };
-  const replaces = await checkEarly(request, { outDir, origin, publishing }, ports, drain);
+  const agreed = await checkEarly(
+    request,
+    { outDir, name, origin, publishing },
+    ports,
+    report,
+    drain,
+  );
   await withOneEnd(report, ports.clock, async (tell) => {
     const postponed = await make(request, tell, publishing.deleteUploaded === true);
     if (request.dryRun) return;
     const isLast = postponed.length === 0;
-    await upload({ outDir, publishing, hub: request.hub, isLast, replaces }, ports, tell, drain);
+    await upload({ outDir, publishing, hub: request.hub, isLast, agreed }, ports, tell, drain);
     await addBatches({ ...request, publish: publishing }, outDir, postponed, ports, tell, drain);
   });
 }
 
 interface Planned {
   readonly outDir: string;
+  readonly name: string;
   readonly origin: Origin;
   readonly publishing: Publishing & { readonly repository: string };
 }
 
-/**
- * Finds before hours of work what would stop the upload.
- * @returns the lockfile on the hub that `--overwrite` replaces; one that arrives later is a conflict
- */
+/** @returns what `--overwrite` replaces; a change that arrives later is a conflict */
 async function checkEarly(
-  { hub: access, overwrite, dryRun }: ReleaseRequest,
-  { outDir, origin, publishing }: Planned,
+  request: ReleaseRequest,
+  { outDir, name, origin, publishing }: Planned,
   ports: UpdatePorts,
+  report: Report,
   signal: AbortSignal,
-): Promise<string | undefined> {
+): Promise<Digests> {
+  const { hub: access, overwrite, dryRun } = request;
   const target = ports.openPublishTarget(publishing.repository, access ?? {});
   if (access?.token === undefined) throw new FaultError(publishFaults.noToken);
   const hub = await openHubRelease(target, ports.sha256, signal);
-  if (hub === undefined) return undefined;
   const local = await asFinding([], () => ports.openRelease(outDir));
   const own = local && (await readWhole(local, LOCK_FILE, LOCK_BYTES_MAX, []));
-  const lockDigest = own && hex(ports.sha256(own));
-  // A folder without its lockfile would make a release that lacks the published types.
-  const record = own && (await readRepositoryRecord(outDir, ports));
-  const replaces = overwrite ? hub.lockDigest : undefined;
-  const wanted = { ...publishing, lockDigest, sources: { source: origin }, replaces };
-  await checkRepository(target, { record, hub, wanted }, signal);
-  // A crash may have come between the commit and its record.
-  if (!dryRun && lockDigest !== undefined && lockDigest === hub.lockDigest)
-    await writeRepositoryRecord(outDir, target, lockDigest, ports);
-  return replaces;
+  const seen = await readSeen(outDir, target, ports);
+  // A crash may have come between the commit and its record. A folder without its lockfile continues nothing.
+  const isPublished = own !== undefined && hex(ports.sha256(own)) === hub?.lockDigest;
+  const lock = isPublished ? hub?.lockDigest : own && seen.lock;
+  if (isPublished && !dryRun && seen.lock !== lock)
+    await writeSeen(outDir, target, { lock }, ports);
+  const files = [
+    ...listWrittenFiles(local && (await readExistingLock(local))),
+    ...listEntries(request).map((entry) => `${name}-${entry.name}.gguf`),
+  ];
+  const place = { outDir, target, hub, seen: hub && { ...seen, lock } };
+  const upcoming = { ...place, publishing, files, origins: { source: origin }, overwrite };
+  const { agreed, fault } = await planEarly(upcoming, ports, report, signal);
+  if (fault !== undefined) throw fault;
+  return agreed;
 }

@@ -17,13 +17,18 @@ import { hex } from '../../core/ids/unit-id.ts';
 import {
   CARD_BYTES_MAX,
   CARD_FILE,
+  type CardParts,
   decodeCard,
   joinCard,
+  sectionDigest,
   splitCard,
+  withRepository,
 } from '../../core/release/card/card-text.ts';
+import { hasSameTensors } from '../../core/release/changes.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
-import { GIT_ATTRIBUTES } from '../../core/release/large-files.ts';
+import { ATTRIBUTES_FILE, GIT_ATTRIBUTES } from '../../core/release/large-files.ts';
+import { isOwnFile, listSeenFiles } from '../../core/release/plan-commit.ts';
 import { pureFiles, readLock, releaseFiles } from '../../core/release/read-lock.ts';
 import { folderName } from '../../core/release/rebuild.ts';
 import { checkSignature, SIGNATURE_BYTES_MAX } from '../../core/release/signature.ts';
@@ -31,7 +36,8 @@ import { updateFaults } from '../../core/release/update/faults.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
 import type { PublishTarget } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
-import { OwnFiles } from '../publish/own-files.ts';
+import { readOnHub } from '../publish/commit-states.ts';
+import { readLockedHeader } from '../release/carry/earlier-release.ts';
 import { encoded } from '../release/digested-folder.ts';
 import { checkNewFolder, guardFolder, saveCopy } from '../release/guarded-folder.ts';
 import {
@@ -39,11 +45,13 @@ import {
   openHubRelease,
   openRecordedTarget,
   readRepositoryRecord,
-  writeRepositoryRecord,
+  readSeen,
+  writeSeen,
 } from '../release/hub-release.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding, readSome, readWhole } from '../release/release-documents.ts';
 import type { ReleasePorts } from '../release/release-ports.ts';
+import { storeHeader } from '../release/stored-headers.ts';
 import { NEXT_SIGNATURE_FILE } from '../release/write-lock.ts';
 import type { RunContext } from '../runs/run-ports.ts';
 
@@ -67,19 +75,22 @@ type Named = Pick<UpdateRequest, 'release' | 'out' | 'hub' | 'publish'>;
 /** Writes nothing. @throws FaultError diverged, noRepository, noLock, or a fault of the signature */
 export async function openBase(
   request: Named,
+  isLaterBatch: boolean,
   ports: ReleasePorts,
   signal: AbortSignal,
 ): Promise<Base> {
   const place = request.release.startsWith(HUB_PREFIX)
     ? await openRepository(request, ports, signal)
     : await openFolder(request, ports, signal);
-  const { outDir, local, target, hub } = place;
+  const { outDir, local, target } = place;
+  const seen = target ? await readSeen(outDir, target, ports) : {};
+  const hub = place.hub && { ...place.hub, staged: seen.staged };
   const own = local && (await readWhole(local, LOCK_FILE, LOCK_BYTES_MAX, []));
   const [here, there] = [own && hex(ports.sha256(own)), hub?.lockDigest];
-  const record = await readRepositoryRecord(outDir, ports);
-  const common = record?.repository === target?.repository ? record?.lock : undefined;
-  const isBehind = there !== undefined && there !== here && (here === undefined || here === common);
-  if (!isBehind && there !== undefined && there !== here && there !== common)
+  // Batches that were interrupted before their commit start again, since their lockfile lacks the later types.
+  const isReplaceable = here === undefined || here === seen.lock || (seen.staged && !isLaterBatch);
+  const isBehind = there !== undefined && there !== here && Boolean(isReplaceable);
+  if (!isBehind && there !== undefined && there !== here && there !== seen.lock)
     throw new FaultError(updateFaults.diverged, { file: outDir, why: target?.repository });
   const documents = isBehind ? hub?.folder : local;
   const lockBytes = documents && (await readWhole(documents, LOCK_FILE, LOCK_BYTES_MAX, []));
@@ -90,6 +101,7 @@ export async function openBase(
   return {
     ...place,
     ...signed,
+    hub,
     documents,
     lockFile: readLock(lockBytes),
     lockBytes,
@@ -145,40 +157,48 @@ async function readSignature(
   throw new FaultError(finding?.kind ?? releaseFaults.badLock, finding?.detail);
 }
 
-/**
- * Makes the folder hold the base, apart from its outputs.
- * @returns with the files that were edited on the hub, and that the folder has taken over
- */
+/** Makes the folder hold the base, apart from its outputs. */
 export async function syncFolder(
   base: Base,
   ports: ReleasePorts,
   context: RunContext,
-): Promise<{ readonly local: ReleaseFolder; readonly adopted: readonly string[] }> {
+): Promise<ReleaseFolder> {
   const { outDir, target, hub, documents } = base;
-  const folder = ports.openFolder(outDir);
   if (target !== undefined && documents.isOnHub) await download(base, target, ports, context);
-  await folder.write(SIGNATURE_FILE, base.signature);
-  if (target !== undefined && hub !== undefined && !base.isUnpublished)
-    await writeRepositoryRecord(outDir, target, hub.lockDigest, ports);
-  const isAdopted = hub !== undefined && (await adoptCard(base, hub, ports, context));
-  return { local: await ports.openRelease(outDir), adopted: isAdopted ? [CARD_FILE] : [] };
+  await ports.openFolder(outDir).write(SIGNATURE_FILE, base.signature);
+  if (target === undefined || hub === undefined) return await ports.openRelease(outDir);
+  const seen = await readSeen(outDir, target, ports);
+  const onHub = await readOnHub(hub, [], ports.sha256);
+  const files = { ...listSeenFiles(seen, onHub) };
+  if (documents.isOnHub || !isOwnFile(CARD_FILE, seen, onHub)) {
+    const isAdopted = await adoptCard(base, hub, ports, context);
+    if (isAdopted) files[CARD_FILE] = onHub.files.get(CARD_FILE) ?? '';
+  }
+  const next = base.isUnpublished ? seen : { lock: hub.lockDigest };
+  await writeSeen(outDir, target, { ...next, files }, ports);
+  return await ports.openRelease(outDir);
 }
 
 async function download(
-  { outDir, local, documents, lockFile, lockBytes }: Base,
+  base: Base,
   target: PublishTarget,
   ports: ReleasePorts,
   { report, progress }: RunContext,
 ): Promise<void> {
+  const { outDir, local, documents, lockFile, lockBytes } = base;
   const own = local && (await readWhole(local, LOCK_FILE, LOCK_BYTES_MAX, []));
   const record = await readRepositoryRecord(outDir, ports);
   if (own === undefined && record?.repository !== target.repository) {
     await checkNewFolder(outDir, [], ports);
     // The same command resumes a download that is interrupted.
-    await writeRepositoryRecord(outDir, target, undefined, ports);
+    await writeSeen(outDir, target, { files: {} }, ports);
   }
-  const folder = guardFolder(outDir, own && readLock(own), report, ports);
-  const files = releaseFiles(lockFile).filter(({ output, file }) => !output && file !== ATTRIBUTES);
+  const before = own && readLock(own);
+  if (before !== undefined) await storeMissedHeaders(base, before, ports);
+  const folder = guardFolder(outDir, before, report, ports);
+  const files = releaseFiles(lockFile).filter(
+    ({ output, file }) => !output && file !== ATTRIBUTES_FILE,
+  );
   progress.begin(
     'fetch',
     files.reduce((sum, { bytes }) => sum + bytes, 0),
@@ -191,38 +211,71 @@ async function download(
     progress.add(bytes);
   }
   // A hub adds lines of its own to this file.
-  await folder.write(ATTRIBUTES, encoded(GIT_ATTRIBUTES));
+  await folder.write(ATTRIBUTES_FILE, encoded(GIT_ATTRIBUTES));
   await folder.write(SUMS_FILE, encoded(encodeSums(pureFiles(lockFile.lock))));
-  const card = await readWhole(documents, CARD_FILE, CARD_BYTES_MAX, []);
-  const replaced = await folder.read(CARD_FILE);
-  if (card !== undefined && replaced !== undefined)
-    await saveCopy(outDir, CARD_FILE, replaced, ports);
-  if (card !== undefined) await folder.write(CARD_FILE, card);
   await folder.write(LOCK_FILE, lockBytes);
 }
 
-const ATTRIBUTES = '.gitattributes';
+/** A local file gets the header that another folder has published, unless the user has changed its own. */
+async function storeMissedHeaders(
+  { outDir, local, hub, lockFile }: Base,
+  before: LockFile,
+  ports: ReleasePorts,
+): Promise<void> {
+  for (const output of lockFile.lock.outputs) {
+    const old = before.lock.outputs.find(({ file }) => file === output.file);
+    if (old === undefined || old.header === output.header || !hasSameTensors(old, output)) continue;
+    const here = { lockFile, outDir, local, hub: undefined };
+    if ((await asFinding([], () => readLockedHeader(old, here, ports))) === undefined) continue;
+    await storeHeader(
+      outDir,
+      (await readLockedHeader(output, { ...here, hub }, ports)).bytes,
+      ports,
+    );
+  }
+}
 
-/** Takes over what the publisher has written on the hub. @returns whether there is any */
+/** Takes over the hub's card, and saves whatever text that displaces. @returns false if the card lacks its markers */
 async function adoptCard(
-  { outDir }: Base,
-  { state, folder: published }: HubRelease,
+  { outDir, documents, lockFile, target }: Base,
+  hub: HubRelease,
   ports: ReleasePorts,
   { report }: RunContext,
 ): Promise<boolean> {
-  const theirs = await readWhole(published, CARD_FILE, CARD_BYTES_MAX, []);
-  if (theirs === undefined || (await (await OwnFiles.read(state, ports.sha256)).has(CARD_FILE)))
-    return false;
+  const theirs = await readWhole(hub.folder, CARD_FILE, CARD_BYTES_MAX, []);
+  if (theirs === undefined) return false;
   const folder = ports.openFolder(outDir);
-  const ours = (await folder.read(CARD_FILE)) ?? theirs;
-  const [edited, own] = [theirs, ours].map((bytes) => splitCard(decodeCard(CARD_FILE, bytes)));
-  // Without the markers, the upload refuses the card and says why.
-  if (edited?.section === undefined || own?.section === undefined) return false;
-  const card = joinCard({ ...edited, section: own.section });
-  if (card === joinCard(own)) return true;
-  const copy = await saveCopy(outDir, CARD_FILE, ours, ports);
-  await folder.write(CARD_FILE, encoded(card));
-  const text = `${CARD_FILE} was edited on the hub, and keeps that text: the local card is in ${copy}`;
-  report({ type: 'notice', text });
+  const ours = await folder.read(CARD_FILE);
+  const [edited, own] = [theirs, ours ?? theirs].map((bytes) =>
+    splitCard(decodeCard(CARD_FILE, bytes)),
+  );
+  const save = async (bytes: Uint8Array, text: string): Promise<void> =>
+    report({ type: 'notice', text: `${text} ${await saveCopy(outDir, CARD_FILE, bytes, ports)}` });
+  // Versions before 0.3.0 signed the whole card.
+  const signed = hub.lockFile?.lock.card;
+  if (
+    edited === undefined ||
+    own === undefined ||
+    (edited.section === undefined && signed !== undefined)
+  )
+    return false;
+  if (edited.section !== undefined && sectionDigest(edited.section, ports.sha256) !== signed)
+    await save(
+      theirs,
+      `quantd's part of ${CARD_FILE} was edited on the hub, and cannot keep that: the card is now in`,
+    );
+  const { repository = '' } = target ?? {};
+  const wordsOf = (parts: CardParts): string =>
+    withRepository(joinCard({ ...parts, section: '' }), repository);
+  if (ours !== undefined && wordsOf(edited) !== wordsOf(own))
+    await save(
+      ours,
+      `${CARD_FILE} was edited on the hub, and keeps that text: the local card is in`,
+    );
+  const isNewer = documents.isOnHub || lockFile.lock.card === undefined;
+  await folder.write(
+    CARD_FILE,
+    isNewer ? theirs : encoded(joinCard({ ...edited, section: own.section })),
+  );
   return true;
 }

@@ -13,7 +13,7 @@ import { releaseFaults } from '../../core/release/faults.ts';
 import { requestFromLock, textsOf } from '../../core/release/rebuild.ts';
 import { type Entry, withEntries } from '../../core/release/update/change-types.ts';
 import { updateFaults } from '../../core/release/update/faults.ts';
-import { changesComputation, isMeasured } from '../../core/release/update/same-tensors.ts';
+import { changesComputation, isMeasured } from '../../core/release/update/same-measurement.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import { findInputs } from '../release/locked-inputs.ts';
 import { findSource } from '../release/origin.ts';
@@ -37,7 +37,8 @@ export async function requestOfUpdate(
   const { lock } = lockFile;
   const { hub, keepSource, overwrite, dryRun } = update;
   const source = update.source ?? (await findSource(lockFile, ports));
-  if (source === undefined) throw new FaultError(releaseFaults.noSource);
+  const hint = 'say where the model is now: quantd update RELEASE --source SOURCE';
+  if (source === undefined) throw new FaultError(releaseFaults.noSource, { hint });
   const base = update.base ?? pinned(lock.base);
   const { missingInputs, ...inputs } = await locateInputs(update, lock, documents, ports, signal);
   const paths = { ...inputs, source: { source, base, hub, keepSource }, out: update.out };

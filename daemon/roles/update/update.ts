@@ -4,10 +4,14 @@
  *   open-base.ts ──▶ update-request.ts ──▶ release.ts, which carries what it can ──▶ publish.ts ──▶ the next batch
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import type { Publishing } from '../../../proto/requests/publishing.ts';
 import type { UpdateRequest } from '../../../proto/requests/requests.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
+import { rowsOf } from '../../core/release/card/card-rows.ts';
+import { CARD_FILE } from '../../core/release/card/card-text.ts';
 import {
   type Entry,
   findNames,
@@ -15,15 +19,25 @@ import {
   listRemaining,
 } from '../../core/release/update/change-types.ts';
 import { updateFaults } from '../../core/release/update/faults.ts';
+import type { Source } from '../../ports/index.ts';
+import type { ReleaseFolder } from '../../ports/release.ts';
 import type { Updating } from '../release/carry/plan-carrying.ts';
+import { listWrittenFiles } from '../release/guarded-folder.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { release } from '../release/release.ts';
+import type { RunContext } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
+import { repositoryOf } from '../shared/source-origin.ts';
 import { describeUpdate } from './describe-update.ts';
 import { type Base, openBase, syncFolder } from './open-base.ts';
 import { requestOfUpdate } from './update-request.ts';
-import { type UpdatePorts, upload, withOneEnd } from './upload.ts';
+import { planEarly, type UpdatePorts, upload, withOneEnd } from './upload.ts';
 
+const NEEDING_TENSORS = [
+  updateFaults.otherTensors,
+  updateFaults.computingKey,
+  updateFaults.otherFile,
+];
 // `--remove` takes these besides types.
 const COMPANIONS = ['mmproj', 'mtp'];
 
@@ -83,53 +97,117 @@ interface LaterBatch {
   readonly replacesFiles: boolean;
 }
 
+interface Outcome {
+  readonly outDir: string;
+  readonly postponed: readonly Entry[];
+}
+
+/** `--overwrite` allows new tensors, but asks for none. */
 async function updateOnce(
   asked: UpdateRequest,
   batch: LaterBatch | undefined,
   ports: UpdatePorts,
   report: Report,
   drain: AbortSignal,
-): Promise<{ readonly outDir: string; readonly postponed: readonly Entry[] }> {
-  const base = await openBase(asked, ports, drain);
-  const { lockFile, outDir, hub, target } = base;
-  const publishing = target && asked.publish && { ...asked.publish, repository: target.repository };
+): Promise<Outcome> {
+  const base = await openBase(asked, batch !== undefined, ports, drain);
+  const publishing = base.target &&
+    asked.publish && { ...asked.publish, repository: base.target.repository };
   await checkAllowed(asked, base, publishing !== undefined, ports);
-  const { entries, removed } = listChanges(asked, base, batch, report);
+  const changes = listChanges(asked, base, batch, report);
   const context = { report, progress: new Progress(ports.clock, report), drain };
-  const synced = asked.dryRun ? undefined : await syncFolder(base, ports, context);
-  const documents = synced?.local ?? base.documents;
+  const local = asked.dryRun ? undefined : await syncFolder(base, ports, context);
+  const update = { asked, batch, base, publishing, local, ...changes };
+  const made = await makeRelease(update, false, ports, context).catch((error: unknown) => {
+    const needsTensors = error instanceof FaultError && isOneOf(error.kind, NEEDING_TENSORS);
+    if (!(needsTensors && asked.overwrite)) throw error;
+    return makeRelease(update, true, ports, context);
+  });
+  const { outDir, isUnpublished, documents } = base;
+  const { postponed, isCurrent } = made;
+  // The folder's card may have been edited.
+  const needsUpload = !isCurrent || isUnpublished || !documents.isOnHub;
+  if (publishing !== undefined && needsUpload && !asked.dryRun) {
+    const settled = { isLast: postponed.length === 0, agreed: new Map() };
+    await upload({ outDir, publishing, hub: asked.hub, ...settled }, ports, report, drain);
+  }
+  return { outDir, postponed };
+}
+
+interface Update extends ReturnType<typeof listChanges> {
+  readonly asked: UpdateRequest;
+  readonly batch: LaterBatch | undefined;
+  readonly base: Base;
+  readonly publishing: Publishing | undefined;
+  /** The folder, once it holds the base; undefined in a dry run. */
+  readonly local: ReleaseFolder | undefined;
+}
+
+async function makeRelease(
+  update: Update,
+  remakes: boolean,
+  ports: UpdatePorts,
+  { report, drain }: RunContext,
+): Promise<{ readonly postponed: readonly Entry[]; readonly isCurrent: boolean }> {
+  const { asked, batch, base, publishing, local, entries, removed } = update;
+  const { lockFile, outDir, hub } = base;
   const { request, missingInputs } = await requestOfUpdate(
-    asked,
+    { ...asked, overwrite: remakes },
     lockFile,
-    documents,
+    local ?? base.documents,
     entries,
     ports,
     drain,
   );
-  let needsUpload = base.isUnpublished || !base.documents.isOnHub;
+  let isCurrent = true;
   const updating: Updating = {
-    earlier: { lockFile, outDir, local: synced?.local ?? base.local, hub },
+    earlier: { lockFile, outDir, local: local ?? base.local, hub },
     isNamed: lockFile.lock.calibration?.privateTexts === undefined,
-    remakes: asked.overwrite,
+    remakes,
     keepsHead: !asked.remove.includes('mtp'),
     hasInputs: missingInputs === undefined,
-    onPlanned: (work, check, { source }) => {
+    onPlanned: async (work, check, { source }) => {
+      // The second attempt reports its own plan.
+      if (check.why !== undefined && asked.overwrite) return true;
       const plan = describeUpdate(base, request, removed, { work, check, source });
       if (batch === undefined) report({ type: 'update', ...plan });
+      if (batch === undefined) await checkCommit(update, source, ports, { report, drain });
       if (work.hasRun && missingInputs && !asked.dryRun) throw missingInputs;
-      needsUpload ||= !plan.isCurrent;
-      return !plan.isCurrent && !asked.isCheck;
+      ({ isCurrent } = plan);
+      return !isCurrent && !asked.isCheck;
     },
   };
-  // A lockfile that lacked the postponed types of a rebuild could not say which they were.
-  const inBatches = publishing?.deleteUploaded === true && !asked.overwrite;
+  const inBatches = publishing?.deleteUploaded === true;
   const wanted = batch?.replacesFiles ? { ...request, overwrite: true } : request;
   const postponed = await release(wanted, ports, report, drain, { updating, inBatches });
-  if (publishing !== undefined && needsUpload && !asked.dryRun) {
-    const uploading = { outDir, publishing, hub: asked.hub, adopted: synced?.adopted };
-    await upload({ ...uploading, isLast: postponed.length === 0 }, ports, report, drain);
-  }
-  return { outDir, postponed };
+  return { postponed, isCurrent };
+}
+
+/** The card is no conflict, since the folder takes over its edits. `--check` only names what is in the way. */
+async function checkCommit(
+  { asked, base: { outDir, target, hub, lockFile }, publishing, entries, removed }: Update,
+  source: Source,
+  ports: UpdatePorts,
+  { report, drain }: Pick<RunContext, 'report' | 'drain'>,
+): Promise<void> {
+  if (target === undefined || publishing === undefined) return;
+  const { lock } = lockFile;
+  const gone = rowsOf(lock).flatMap(({ name, files }) => (removed.includes(name) ? files : []));
+  const files = [
+    ...listWrittenFiles(lockFile).filter((file) => file !== CARD_FILE && !gone.includes(file)),
+    ...entries.map(({ name }) => `${lock.model.name}-${name}.gguf`),
+  ];
+  const origins = { ...lock, source: repositoryOf(source.merged?.adapter ?? source) };
+  const seen = hub && { lock: hub.lockDigest };
+  const upcoming = { outDir, target, hub, seen, publishing, files, origins, overwrite: false };
+  const { fault } = await planEarly(upcoming, ports, report, drain);
+  if (fault === undefined) return;
+  const { what, why = '' } = fault.toMessage();
+  if (asked.isCheck)
+    return report({ type: 'notice', text: `${target.repository}: ${what}: ${why}` });
+  if (fault.kind !== publishFaults.foreignFiles) throw fault;
+  const hint = `to replace them, repeat this with --no-publish, and then run quantd publish ${shellWord(outDir)} --overwrite`;
+  throw new FaultError(fault.kind, { ...fault.detail, hint });
 }
 
 /** @throws FaultError otherSigner, notConfirmed, noToken */

@@ -34,7 +34,7 @@ export const updateFaults = {
     code: 'QD-6907',
     exit: exitCodes.mismatch,
     what: 'a file does not have the bytes that the lockfile names, so nothing can be built on it',
-    hint: 'delete the local file if the hub has it, or add --overwrite to quantize everything again',
+    hint: 'move the local file away if the hub has the right one, or add --overwrite to quantize everything again',
   },
   computingKey: {
     code: 'QD-6908',

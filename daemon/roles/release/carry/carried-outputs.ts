@@ -11,7 +11,6 @@ import type { LockedOutput } from '../../../../proto/formats/lockfile.ts';
 import { alignmentOf, planCopy } from '../../../core/gguf/copy-plan.ts';
 import { type GgufLayout, layoutGguf } from '../../../core/gguf/layout.ts';
 import type { KeyValue } from '../../../core/gguf/metadata.ts';
-import type { GgufFile } from '../../../core/gguf/reader.ts';
 import { hex } from '../../../core/ids/unit-id.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
 import { isCompanion } from '../../../core/plan/mmproj.ts';
@@ -74,7 +73,7 @@ export class CarriedOutputs {
     } as const;
     const encoders = mmprojOutputs(described);
     const planned: PlannedHeader[] = [];
-    for (const { locked, folder } of this.kept) {
+    for (const { locked, folder, isOutdated = false } of this.kept) {
       const { file, ftype } = locked;
       const old = await this.#readHeader(locked);
       const encoder = encoders.find((output) => output.file === file);
@@ -85,7 +84,7 @@ export class CarriedOutputs {
         : planNewMetadata(old.gguf, ftype, inputs);
       const { tensors } = old.gguf;
       const layout = layoutGguf({ metadata, tensors, alignment: alignmentOf(metadata) });
-      const isChanged = hex(this.#ports.sha256(layout.header)) !== locked.header;
+      const isChanged = isOutdated || hex(this.#ports.sha256(layout.header)) !== locked.header;
       planned.push({ locked, folder, old, metadata, layout, isChanged });
     }
     return planned;
@@ -93,13 +92,14 @@ export class CarriedOutputs {
 
   /** @throws FaultError otherFile if a file lacks the tensors that the lockfile names */
   async apply(planned: readonly PlannedHeader[], context: RunContext): Promise<LockedOutput[]> {
-    for (const header of planned) if (!header.folder.isOnHub) await this.#rewrite(header, context);
     const changed = planned.filter(({ isChanged }) => isChanged);
     const bytes = changed.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
     if (bytes > 0) context.progress.begin('digest', bytes);
     const outputs: LockedOutput[] = [];
     for (const header of planned)
       outputs.push(header.isChanged ? await this.#digest(header, context) : header.locked);
+    // Only now are their tensors known to be right.
+    for (const header of changed) if (!header.folder.isOnHub) await this.#rewrite(header, context);
     return outputs;
   }
 
@@ -110,7 +110,6 @@ export class CarriedOutputs {
     return header;
   }
 
-  /** Also brings a file up to date that has missed an update from another machine. */
   async #rewrite(
     { locked: { file }, folder, old, metadata, layout }: PlannedHeader,
     { report, drain }: RunContext,
@@ -119,8 +118,7 @@ export class CarriedOutputs {
     const start = await readSome(folder, file, layout.dataStart - 1);
     if (hex(this.#ports.sha256(start)) === hex(this.#ports.sha256(layout.header))) return;
     const there = await readHeader(folder, file);
-    if (there === undefined || describeTensors(there) !== describeTensors(old.gguf))
-      throw new FaultError(updateFaults.otherFile, { file, why: 'it has other tensors' });
+    if (there === undefined) throw new FaultError(updateFaults.otherFile, { file });
     await storeHeader(outDir, old.bytes, this.#ports);
     const source = await this.#ports.openSource(`${outDir}/${file}`, { signal: drain });
     const found = there.tensors.map((tensor) => ({ file: source.named ?? file, tensor }));
@@ -148,8 +146,4 @@ export class CarriedOutputs {
     if (folder.isOnHub) await storeHeader(this.earlier.outDir, layout.header, this.#ports);
     return { ...locked, bytes: layout.fileBytes, sha256, header: digests[0] ?? '' };
   }
-}
-
-function describeTensors({ tensors }: GgufFile): string {
-  return tensors.map(({ name, type, bytes }) => `${name} ${type} ${bytes}`).join('\n');
 }

@@ -10,30 +10,29 @@ import type { QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import { hex } from '../../../core/ids/unit-id.ts';
 import { isCompanion } from '../../../core/plan/mmproj.ts';
 import { findMeasuredKeys, withMeasuredKeys } from '../../../core/release/update/measured-keys.ts';
-import { parseLayout } from '../../../core/release/update/new-header.ts';
 import {
   dependsOnImatrix,
   isMeasured,
   listChangedFiles,
-  whyOtherConfig,
+  whyNotVouched,
   whyOtherMeasurement,
-  whyOtherWeights,
-} from '../../../core/release/update/same-tensors.ts';
+} from '../../../core/release/update/same-measurement.ts';
+import { whyOtherInputs } from '../../../core/run/compare-inputs.ts';
 import type { Outputs } from '../../../core/run/outputs.ts';
 import type { DescribedSource } from '../../inputs/describe-source.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
 import { optionsOf } from '../../inputs/output-options.ts';
 import type { Session } from '../../runs/session.ts';
+import { digestRelease } from '../release-digests.ts';
+import type { ReleaseInputs } from '../release-inputs.ts';
 import type { CarriedOutputs, PlannedHeader } from './carried-outputs.ts';
-
-export type SourceFiles = PureLock['source']['files'];
 
 export interface Now {
   readonly described: DescribedSource;
   /** Complete, with all outputs. */
   readonly request: QuantizeRequest;
   readonly outputs: Outputs;
-  readonly files: { readonly source: SourceFiles; readonly base: SourceFiles };
+  readonly files: Awaited<ReturnType<ReleaseInputs['listNow']>>;
   /** Whether the calibration texts can be read here. */
   readonly hasTexts: boolean;
   /** Whether any other output is made, which takes the same calibration. */
@@ -63,28 +62,28 @@ export async function checkCarried(
   ];
   if (carried.kept.length === 0) return { changedFiles, headers: [], why: undefined };
   const early =
-    whyOtherWeights(lock, changedFiles, described.model) ??
     whyOtherMeasurement(lock, carried.outputs, request, now.outputs.isImproved === true) ??
     whyOtherArithmetic(lock, now);
   if (early !== undefined) return { changedFiles, headers: [], why: early };
   const headers = await carried.planHeaders(described, optionsOf(request));
   const first = headers.find(({ locked }) => !isCompanion(locked.file, described.name));
-  if (first === undefined) return { changedFiles, headers, why: undefined };
-  const { gguf } = first.old;
-  const measuredKeys = isMeasured(lock)
-    ? findMeasuredKeys(lock.options, gguf.metadata, described.whole)
-    : undefined;
-  const check = { changedFiles, headers, measuredKeys };
-  const compared = [gguf, parseLayout(first.locked.file, first.layout)] as const;
-  const ofConfig = changedFiles.includes('config.json')
-    ? whyOtherConfig(lock, compared, described.model, session.ports.sha256)
-    : undefined;
-  // The lockfile of another version vouches for its tensors, unless new ones must match them.
-  const isOwn = lock.quantd === session.ports.command?.version && lock.earlier === undefined;
-  const needsTokens = now.makesOthers || (isOwn && first.isChanged);
-  if (ofConfig !== undefined || !needsTokens || !carried.outputs.some(dependsOnImatrix))
-    return { ...check, why: ofConfig };
-  return { ...check, why: await whyOtherTokens(lock, now, measuredKeys, session) };
+  const measuredKeys =
+    first && isMeasured(lock)
+      ? findMeasuredKeys(lock.options, first.old.gguf.metadata, described.whole)
+      : undefined;
+  const measured = { ...described, whole: withMeasuredKeys(described.whole, measuredKeys) };
+  const { ports, drain } = session;
+  const kept = { ...lock, outputs: carried.outputs };
+  const inputs = await digestRelease(kept, measured, files.weights, ports, drain);
+  const isOwn = lock.quantd === ports.command?.version;
+  const differs = lock.inputs ? whyOtherInputs(lock.inputs, inputs) : 'unknown';
+  const why = differs && (isOwn && lock.inputs ? differs : whyNotVouched(lock, changedFiles));
+  // New files need the imatrix of the old ones, whoever has made it.
+  const needsTokens = now.makesOthers || (isOwn && lock.inputs?.vocabulary !== inputs.vocabulary);
+  const isWeighted = needsTokens && carried.outputs.some(dependsOnImatrix);
+  const ofTokens = async () =>
+    isWeighted ? await whyOtherTokens(lock, now, measured, session) : undefined;
+  return { changedFiles, headers, measuredKeys, why: why ?? (await ofTokens()) };
 }
 
 /** New outputs take the imatrix that the carried ones were made with, so it must come out the same. */
@@ -95,13 +94,17 @@ function whyOtherArithmetic({ calibration }: PureLock, now: Now): string | undef
 
 async function whyOtherTokens(
   { calibration: locked }: PureLock,
-  { request: { calibration }, described, hasTexts }: Now,
-  keys: MeasuredKeys | undefined,
+  { request: { calibration }, hasTexts, makesOthers }: Now,
+  { whole }: DescribedSource,
   { ports, drain }: Session,
 ): Promise<string | undefined> {
-  if (locked === undefined || calibration === undefined || !hasTexts) return undefined;
-  const model = withMeasuredKeys(described.whole, keys);
-  const text = await openCalibration(calibration, model, ports, drain);
+  if (locked === undefined || calibration === undefined) return undefined;
+  // A run that lacks the texts says so itself.
+  if (!hasTexts)
+    return makesOthers
+      ? undefined
+      : 'the tokenizer has changed, and the calibration texts are not here';
+  const text = await openCalibration(calibration, whole, ports, drain);
   const isSame =
     hex(text.calibration.digest) === locked.tokens &&
     calibration.minExpertTokens === locked.options.minExpertTokens &&

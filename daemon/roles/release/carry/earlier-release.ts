@@ -7,8 +7,11 @@ import { hex } from '../../../core/ids/unit-id.ts';
 import { rowsOf } from '../../../core/release/card/card-rows.ts';
 import { updateFaults } from '../../../core/release/update/faults.ts';
 import type { ReleaseFolder } from '../../../ports/release.ts';
+import { digestFiles } from '../../inputs/fingerprint.ts';
+import type { Session } from '../../runs/session.ts';
 import { findOnHub, type HubPorts, type HubRelease } from '../hub-release.ts';
 import { readHeader, readSome } from '../release-documents.ts';
+import type { ReleasePorts } from '../release-ports.ts';
 import { findHeader } from '../stored-headers.ts';
 
 export interface EarlierRelease {
@@ -23,6 +26,8 @@ export interface KeptOutput {
   readonly locked: LockedOutput;
   /** The folder that has its tensors. */
   readonly folder: ReleaseFolder;
+  /** Set if it is a local file that lacks the header of the lockfile. */
+  readonly isOutdated?: true;
 }
 
 export interface LockedHeader {
@@ -41,6 +46,37 @@ export async function findKept({ lockFile, local, hub }: EarlierRelease): Promis
   const isFound = (file: string): boolean => found.some(({ locked }) => locked.file === file);
   const lost = rowsOf(lock).flatMap(({ files }) => (files.every(isFound) ? [] : files));
   return found.filter(({ locked }) => !lost.includes(locked.file));
+}
+
+/**
+ * A name proves nothing: the user may have retouched the file, or another folder may have published new weights. Only
+ * an update that was interrupted or missed leaves another header, and it has stored the right one.
+ * @throws FaultError otherFile
+ */
+export async function checkLocalOutputs(
+  outputs: readonly KeptOutput[],
+  outDir: string,
+  { request, progress, drain: signal }: Session,
+  ports: ReleasePorts,
+): Promise<KeptOutput[]> {
+  const checked: KeptOutput[] = [];
+  for (const output of outputs) {
+    const { file, sha256 } = output.locked;
+    const readDigest = async (): Promise<string | undefined> => {
+      const source = await ports.openSource(`${outDir}/${file}`, { signal });
+      const own = (await source.list()).filter((entry) => entry.file === source.named);
+      const digests = await digestFiles(source, own, progress, signal).finally(() =>
+        source.close(),
+      );
+      return digests.get(source.named ?? '');
+    };
+    const isTrusted = output.folder.isOnHub || (request.kind === 'quantize' && request.dryRun);
+    if (isTrusted || (await readDigest()) === sha256) checked.push(output);
+    else if (await findHeader(outDir, output.locked, ports))
+      checked.push({ ...output, isOutdated: true });
+    else throw new FaultError(updateFaults.otherFile, { file });
+  }
+  return checked;
 }
 
 /**

@@ -28,7 +28,12 @@ import type { ReleaseInputs } from '../release-inputs.ts';
 import type { ReleasePorts } from '../release-ports.ts';
 import { CarriedOutputs } from './carried-outputs.ts';
 import { type CarryCheck, checkCarried } from './check-carried.ts';
-import { type EarlierRelease, findKept } from './earlier-release.ts';
+import {
+  checkLocalOutputs,
+  type EarlierRelease,
+  findKept,
+  type KeptOutput,
+} from './earlier-release.ts';
 import { selectWork, type Work, withoutKept } from './select-work.ts';
 
 export type { CarryCheck, Work };
@@ -44,7 +49,7 @@ export interface Updating {
   /** Whether the texts and the given imatrix can be read here. */
   readonly hasInputs: boolean;
   /** Called before anything is written. @returns whether there is anything to write */
-  readonly onPlanned: (work: Work, check: CarryCheck, session: Session) => boolean;
+  readonly onPlanned: (work: Work, check: CarryCheck, session: Session) => Promise<boolean>;
 }
 
 interface Carrying {
@@ -60,6 +65,8 @@ export interface PlannedCarrying {
   readonly selection: Selection;
   readonly work: Work;
   readonly carried: CarriedOutputs | undefined;
+  /** The SHA-256 of each file with weights. */
+  readonly weights?: ReadonlyMap<string, string>;
   /** Whether an update has found nothing to change. */
   readonly isCurrent: boolean;
 }
@@ -76,7 +83,7 @@ export async function planCarrying(
   assert(checked.quantization !== undefined, 'a release quantizes');
   const { request, recipe } = checked.quantization;
   const lock = earlier?.lockFile.lock;
-  const available = earlier ? await listAvailable(earlier, updating) : [];
+  const available = earlier ? await listAvailable(earlier, updating, session, ports) : [];
   const limits = { lock, available, keepsHead, batch };
   const work = await selectWork(
     { request, outputs: recipe.outputs, selection: whole },
@@ -105,26 +112,38 @@ export async function planCarrying(
     described: whole.described,
     request,
     outputs: whole.outputs,
-    files: await inputs.listNow(session, whole.described, earlier.lockFile.lock),
+    files: await inputs.listNow(session, whole.described),
     hasTexts: updating?.hasInputs ?? true,
     makesOthers: work.hasRun || updating === undefined,
     computesAlike: computesAlike(earlier.lockFile, ports),
   };
   const check = await checkCarried(carried, now, session);
   if (updating === undefined) await refuseOtherBytes(carried, request, check, inputs, ports);
-  const isCurrent = updating?.onPlanned(work, check, session) === false;
+  const isCurrent = (await updating?.onPlanned(work, check, session)) === false;
   if (check.why !== undefined && !isCurrent)
     throw new FaultError(updateFaults.otherTensors, { why: check.why });
   const selection = await select(check.measuredKeys);
-  return { selection, work, carried: work.kept.length > 0 ? carried : undefined, isCurrent };
+  return {
+    selection,
+    work,
+    carried: work.kept.length > 0 ? carried : undefined,
+    weights: now.files.weights,
+    isCurrent,
+  };
 }
 
-async function listAvailable(earlier: EarlierRelease, updating: Updating | undefined) {
+async function listAvailable(
+  earlier: EarlierRelease,
+  updating: Updating | undefined,
+  session: Session,
+  ports: ReleasePorts,
+): Promise<KeptOutput[]> {
   const found = await findKept(earlier);
   // The stages of a run check and resume the files of the folder themselves.
   if (updating === undefined) return found.filter(({ folder }) => folder.isOnHub);
   const head = earlier.lockFile.lock.mtp && earlier.lockFile.lock.outputs.at(-1);
-  return updating.remakes ? found.filter(({ locked }) => locked === head) : found;
+  const wanted = found.filter(({ locked }) => !updating.remakes || locked === head);
+  return await checkLocalOutputs(wanted, earlier.outDir, session, ports);
 }
 
 /** `release` writes the same bytes into any folder. @throws FaultError otherPlan */
