@@ -225,6 +225,8 @@ const lockedRun = z.strictObject({
       resultBytes: bytes,
     }),
   ),
+  /** Set if files were removed without the source, so that only the GGUFs can be reproduced. Since format 10. */
+  isEdited: z.literal(true).optional(),
   /** Disk space that the release's folder and the run's other files have taken. */
   diskBytes: bytes,
   /** Files of the release about this run, such as REPRODUCE.md, so that the signature covers them. */
@@ -273,7 +275,9 @@ export type LockFile = z.infer<typeof lockFile> & {
 };
 export type LockSignature = z.infer<typeof lockSignature>;
 
+export const EARLIER_FOLDER = 'earlier/';
+
 /** Where a release keeps the lockfile of an earlier version. Its signature has the same name, followed by `.sig`. */
 export function earlierLockPath(version: string): string {
-  return `earlier/quantd-${version.replace(/[^\w.-]/g, '_')}.lock.json`;
+  return `${EARLIER_FOLDER}quantd-${version.replace(/[^\w.-]/g, '_')}.lock.json`;
 }

@@ -41,11 +41,6 @@ test.for(SEEDS)('history %i', async (seed) => {
 });
 
 test('the histories had many commands that succeeded, and many kinds of refusals', () => {
-  console.log(
-    Object.entries(Object.groupBy(endings, (e) => e))
-      .map(([k, v]) => `${k} ${v?.length}`)
-      .join(', '),
-  );
   expect(endings.filter((ending) => ending === 'done').length).toBeGreaterThan(endings.length / 4);
   expect(new Set(endings).size).toBeGreaterThan(8);
 });

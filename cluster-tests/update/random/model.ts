@@ -119,7 +119,7 @@ export class Model {
 
   /** @param shown the editor's texts that were there when the command began */
   #noteConsent({ kind, by, options }: Command, shown: ReadonlySet<string>): void {
-    const [{ own, dropped }, { hubFiles }] = [this.#people[by], this.#world];
+    const { own, dropped } = this.#people[by];
     const overwrites = options.includes('--overwrite');
     // In `update`, the option only allows new tensors.
     const replacesRelease = overwrites && (kind === 'release' || kind === 'publish');
@@ -130,7 +130,11 @@ export class Model {
     const local = this.#world.localFiles(by);
     if (overwrites && kind !== 'publish')
       for (const [file, text] of own) if (textOf(local[file]) !== text) own.delete(file);
-    if (!replacesRelease) return;
+    if (replacesRelease) this.#forgetOverwritten(shown);
+  }
+
+  #forgetOverwritten(shown: ReadonlySet<string>): void {
+    const { hubFiles } = this.#world;
     for (const text of shown)
       if (!textOf(hubFiles.get(CARD)).includes(text)) this.#sentences.delete(text);
     for (const [file, text] of this.#edited) {

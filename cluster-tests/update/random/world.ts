@@ -1,6 +1,6 @@
 /** One repository on the loopback hub, its two sources and its two publishers, which the steps of steps.ts act on. */
 
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readLock } from '../../../daemon/core/release/read-lock.ts';
 import { LOCK_FILE, type PureLock, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
@@ -86,10 +86,10 @@ export class World {
   /** @param text undefined to delete the file */
   putLocally(by: PublisherName, file: string, text: string | undefined): void {
     const path = join(this.folderOf(by), file);
-    if (text === undefined) return rmSync(path, { force: true });
+    rmSync(path, { force: true });
+    if (text === undefined) return;
     mkdirSync(this.folderOf(by), { recursive: true });
-    writeFileSync(`${path}.new`, text);
-    renameSync(`${path}.new`, path);
+    writeFileSync(path, text);
   }
 
   /** @param onRace called before the hub sees the command's commit */

@@ -129,7 +129,9 @@ export class ReleaseWriter {
     const claims = await this.#gatherClaims(outputs, folder.raw);
     const lock = await this.#lock(claims.outputs, claims.keys, measurement, licenseFile);
     lock.mtp = head?.source ?? (outputs.some(this.#isHead) ? this.#existing?.mtp : undefined);
-    lock.earlier = carried && (await putEarlierLocks(carried, lock.quantd, folder));
+    lock.earlier =
+      carried &&
+      (await putEarlierLocks(carried.earlier.lockFile.lock, carried.outputs, lock.quantd, folder));
     await this.#addScores(lock);
     lock.inputs = await this.#digestInputs(lock);
     const before = { outDir, existing: this.#existing, headers: this.#headers };

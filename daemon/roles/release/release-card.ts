@@ -59,7 +59,7 @@ const MADE_HEAD_FILE = '.quantd/card-head.yaml';
 
 /** Reads `--card`, before the run. @throws FaultError if it is not text, or a hub would reject its front matter */
 export async function readOwnCard(
-  { card }: ReleaseRequest,
+  { card }: Pick<ReleaseRequest, 'card'>,
   ports: CardPorts,
 ): Promise<CardParts | undefined> {
   if (card === undefined) return undefined;
@@ -105,11 +105,7 @@ export async function readSourceCard(
   signal: AbortSignal,
 ): Promise<SourceCard> {
   const isGguf = checkpoint === undefined;
-  // Publishers also put their name among the tags.
-  const inherited = withoutProvenance(model.general).filter(({ key }) => key !== 'general.tags');
-  const keys = isGguf
-    ? Object.fromEntries(inherited.map(({ key, value }) => [key, value.value]))
-    : metadata;
+  const keys = isGguf ? inheritedKeys(model) : metadata;
   // An adapter may name a 4-bit copy or a path in place of the model that it was merged into.
   const merged = base?.repository && { base_model: base.repository };
   const head = { ...statedHead(card, keys), ...merged, ...(by && { quantized_by: by }) };
@@ -119,6 +115,13 @@ export async function readSourceCard(
   const bytes = hasAdapter && (await readSmall(own, ADAPTER_FILE, CARD_BYTES_MAX, signal));
   const adapter = bytes ? parseJsonFile(ADAPTER_FILE, bytes) : undefined;
   return { ...sourceCardOf(head), base: baseOf({ name, keys, repository, head, adapter }) };
+}
+
+/** What a GGUF says of its model. */
+export function inheritedKeys({ general }: Model): Record<string, unknown> {
+  // Publishers also put their name among the tags.
+  const inherited = withoutProvenance(general).filter(({ key }) => key !== 'general.tags');
+  return Object.fromEntries(inherited.map(({ key, value }) => [key, value.value]));
 }
 
 interface CardPlace {
@@ -137,19 +140,47 @@ export async function putCard(
   where: CardPlace,
   ports: CardPorts,
 ): Promise<string> {
-  const { lock, model } = facts;
-  const { folder, own } = where;
+  const { lock, model, source } = facts;
+  const { folder, existing = lock } = where;
   const use = useOf(model);
   const chatFormat = use === 'chat' ? await chatFormatOf(model, ports) : undefined;
   const section = sectionOf({ ...facts, use, chatFormat });
-  const made = headOf({ ...facts, use, hasMatrix: lock.imatrix !== undefined });
+  const headBy = (quantizedBy: string | undefined): string =>
+    headOf({
+      ...facts,
+      source: { ...source, quantizedBy },
+      use,
+      hasMatrix: lock.imatrix !== undefined,
+    });
+  const now = headBy(source.quantizedBy);
+  const before = existing.options.by === lock.options.by ? now : headBy(existing.options.by);
+  const heads = facts.earlierSection === undefined ? { before, now } : undefined;
+  await writeCard({ lock, section, heads }, where, ports);
+  const picture = pictureOf(rowsOf(lock));
+  if (picture !== undefined) await folder.put(PICTURE_FILE, picture);
+  else await folder.raw.remove(PICTURE_FILE);
+  return sectionDigest(section, ports.sha256);
+}
+
+interface OwnParts {
+  readonly lock: Pick<PureLock, 'model'>;
+  readonly section: string;
+  /** quantd's front matter. `before` is a guess, for a folder that has no record of it. */
+  readonly heads?: { readonly before: string; readonly now: string } | undefined;
+}
+
+/** Puts quantd's parts into the publisher's text. */
+export async function writeCard(
+  { lock, section, heads }: OwnParts,
+  where: CardPlace,
+  ports: CardPorts,
+): Promise<void> {
+  const { folder, own } = where;
   const edited = await editedCard(where, ports);
-  const before = await folder.raw.read(MADE_HEAD_FILE);
-  const kept = mergeHeads(
-    edited?.head ?? '',
-    before ? new TextDecoder().decode(before) : made,
-    made,
-  );
+  const stored = await folder.raw.read(MADE_HEAD_FILE);
+  const { head = '' } = edited ?? {};
+  const before = stored && new TextDecoder().decode(stored);
+  const kept = heads ? mergeHeads(head, before ?? heads.before, heads.now) : head;
   const title = `# ${markdownText(lock.model.name)}-GGUF`;
   const titled = own && (/^#\s/m.test(own.above) ? own.above : `${title}\n\n${own.above}`);
   const card = joinCard({
@@ -159,11 +190,7 @@ export async function putCard(
     below: withCredits(own?.below || (edited?.below ?? ''), where.guests),
   });
   await folder.raw.write(CARD_FILE, encoded(card));
-  await folder.raw.write(MADE_HEAD_FILE, encoded(made));
-  const picture = pictureOf(rowsOf(lock));
-  if (picture !== undefined) await folder.put(PICTURE_FILE, picture);
-  else await folder.raw.remove(PICTURE_FILE);
-  return sectionDigest(section, ports.sha256);
+  if (heads) await folder.raw.write(MADE_HEAD_FILE, encoded(heads.now));
 }
 
 /** The card in the folder. If any of its text will be lost, a copy is saved next to the folder. */

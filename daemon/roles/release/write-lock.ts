@@ -38,6 +38,7 @@ interface RunFacts {
   readonly model: Model;
   /** Whether the release contains the texts, and the names of texts and matrix. */
   readonly isNamed: boolean;
+  readonly isEdited?: true;
   readonly seconds: number;
   readonly peers: readonly PeerWork[];
   readonly offloaded: readonly Comparison[];
@@ -66,6 +67,7 @@ export async function writeLock(
   const own = {
     commit,
     source,
+    isEdited: facts.isEdited,
     seconds,
     isa: kernels.info.isa,
     threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,

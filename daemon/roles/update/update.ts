@@ -19,7 +19,6 @@ import {
   listRemaining,
 } from '../../core/release/update/change-types.ts';
 import { updateFaults } from '../../core/release/update/faults.ts';
-import type { Source } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import type { Updating } from '../release/carry/plan-carrying.ts';
 import { listWrittenFiles } from '../release/guarded-folder.ts';
@@ -27,8 +26,9 @@ import { publishFaults } from '../release/publish-faults.ts';
 import { release } from '../release/release.ts';
 import type { RunContext } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
-import { repositoryOf } from '../shared/source-origin.ts';
-import { describeUpdate } from './describe-update.ts';
+import { type Origin, repositoryOf } from '../shared/source-origin.ts';
+import { describeEdit, describeUpdate } from './describe-update.ts';
+import { editRelease, isEdit } from './edit-release.ts';
 import { type Base, openBase, syncFolder } from './open-base.ts';
 import { requestOfUpdate } from './update-request.ts';
 import { planEarly, type UpdatePorts, upload, withOneEnd } from './upload.ts';
@@ -115,13 +115,20 @@ async function updateOnce(
     asked.publish && { ...asked.publish, repository: base.target.repository };
   await checkAllowed(asked, base, publishing !== undefined, ports);
   const changes = listChanges(asked, base, batch, report);
-  const context = { report, progress: new Progress(ports.clock, report), drain };
+  let isPlanned = false;
+  const tell: Report = (event) => {
+    isPlanned ||= event.type === 'update';
+    report(event);
+  };
+  const context = { report: tell, progress: new Progress(ports.clock, report), drain };
   const local = asked.dryRun ? undefined : await syncFolder(base, ports, context);
   const update = { asked, batch, base, publishing, local, ...changes };
   const made = await makeRelease(update, false, ports, context).catch((error: unknown) => {
-    const needsTensors = error instanceof FaultError && isOneOf(error.kind, NEEDING_TENSORS);
-    if (!(needsTensors && asked.overwrite)) throw error;
-    return makeRelease(update, true, ports, context);
+    if (!(error instanceof FaultError) || drain.aborted) throw error;
+    if (asked.overwrite && isOneOf(error.kind, NEEDING_TENSORS))
+      return makeRelease(update, true, ports, context);
+    if (isPlanned || !isEdit(asked) || error.kind === updateFaults.otherFile) throw error;
+    return editInstead(update, error, ports, context);
   });
   const { outDir, isUnpublished, documents } = base;
   const { postponed, isCurrent } = made;
@@ -143,12 +150,17 @@ interface Update extends ReturnType<typeof listChanges> {
   readonly local: ReleaseFolder | undefined;
 }
 
+interface Made {
+  readonly postponed: readonly Entry[];
+  readonly isCurrent: boolean;
+}
+
 async function makeRelease(
   update: Update,
   remakes: boolean,
   ports: UpdatePorts,
   { report, drain }: RunContext,
-): Promise<{ readonly postponed: readonly Entry[]; readonly isCurrent: boolean }> {
+): Promise<Made> {
   const { asked, batch, base, publishing, local, entries, removed } = update;
   const { lockFile, outDir, hub } = base;
   const { request, missingInputs } = await requestOfUpdate(
@@ -168,10 +180,11 @@ async function makeRelease(
     hasInputs: missingInputs === undefined,
     onPlanned: async (work, check, { source }) => {
       // The second attempt reports its own plan.
-      if (check.why !== undefined && asked.overwrite) return true;
-      const plan = describeUpdate(base, request, removed, { work, check, source });
+      if (check.why !== undefined && (asked.overwrite || isEdit(asked))) return true;
+      const origin = repositoryOf(source.merged?.adapter ?? source);
+      const plan = describeUpdate(base, request, removed, { work, check, origin });
       if (batch === undefined) report({ type: 'update', ...plan });
-      if (batch === undefined) await checkCommit(update, source, ports, { report, drain });
+      if (batch === undefined) await checkCommit(update, origin, ports, { report, drain });
       if (work.hasRun && missingInputs && !asked.dryRun) throw missingInputs;
       ({ isCurrent } = plan);
       return !isCurrent && !asked.isCheck;
@@ -183,10 +196,28 @@ async function makeRelease(
   return { postponed, isCurrent };
 }
 
+/** @param cause why the release cannot follow its source */
+async function editInstead(
+  update: Update,
+  cause: FaultError,
+  ports: UpdatePorts,
+  context: RunContext,
+): Promise<Made> {
+  const { base, local, removed } = update;
+  const { what, why } = cause.toMessage();
+  const text = `the release does not follow its source this time, and its GGUFs stay as they are: ${why ?? what}`;
+  context.report({ type: 'notice', text });
+  context.report({ type: 'update', ...describeEdit(base, removed) });
+  await checkCommit(update, base.lockFile.lock.source, ports, context);
+  const edit = { ...update, earlier: { ...base, local }, repository: base.target?.repository };
+  if (local !== undefined) await editRelease(edit, ports, context);
+  return { postponed: [], isCurrent: false };
+}
+
 /** The card is no conflict, since the folder takes over its edits. `--check` only names what is in the way. */
 async function checkCommit(
   { asked, base: { outDir, target, hub, lockFile }, publishing, entries, removed }: Update,
-  source: Source,
+  source: Origin,
   ports: UpdatePorts,
   { report, drain }: Pick<RunContext, 'report' | 'drain'>,
 ): Promise<void> {
@@ -197,7 +228,7 @@ async function checkCommit(
     ...listWrittenFiles(lockFile).filter((file) => file !== CARD_FILE && !gone.includes(file)),
     ...entries.map(({ name }) => `${lock.model.name}-${name}.gguf`),
   ];
-  const origins = { ...lock, source: repositoryOf(source.merged?.adapter ?? source) };
+  const origins = { ...lock, source };
   const seen = hub && { lock: hub.lockDigest };
   const upcoming = { outDir, target, hub, seen, publishing, files, origins, overwrite: false };
   const { fault } = await planEarly(upcoming, ports, report, drain);

@@ -105,7 +105,11 @@ export async function reproduce(
   await checkSpace(lock, place);
   const done = await make(lockFile, paths, { place, ports, report, drain });
   const made = await ports.openRelease(`${place.path}/${name}`);
-  const compared = await compare(lock, { folder, made, isOwn }, { ports, progress, drain });
+  const compared = await compare(
+    lock,
+    { folder, made, isOwn: isOwn && !lockFile.run.isEdited },
+    { ports, progress, drain },
+  );
   const faults = compared.findings.filter(({ severity }) => severity === 'fault');
   if (faults.length > 0) await requireCpu(place, made, ports);
   tell(compared.findings);
@@ -311,7 +315,7 @@ async function make(
  * the files also wrote the new lockfile.
  */
 async function compare(
-  lock: PureLock,
+  { lock, run }: LockFile,
   { folder, made, isOwn }: { folder: ReleaseFolder; made: ReleaseFolder; isOwn: boolean },
   {
     ports,
@@ -323,7 +327,8 @@ async function compare(
   const bytes = await readWhole(made, LOCK_FILE, LOCK_BYTES_MAX, failures);
   if (bytes === undefined) throw new FaultError(releaseFaults.noLock, { file: made.path });
   const again = readLock(bytes).lock;
-  const findings = isOwn ? compareWhole(lock, again) : compareTensors(lock.outputs, again.outputs);
+  const isWhole = isOwn && !run.isEdited;
+  const findings = isWhole ? compareWhole(lock, again) : compareTensors(lock.outputs, again.outputs);
   if (findings.length > 0) return { findings, checked: [] };
   const digests = new Map(lock.outputs.map(({ file, sha256 }) => [file, sha256]));
   const outputs = pureFiles(again).filter(({ file }) => digests.has(file));
@@ -338,7 +343,7 @@ async function compare(
     findings.push(...found);
   };
   const reading = { folder: made, sha256: ports.sha256, kernels: ports.kernels };
-  const wanted = isOwn ? pureFiles(lock) : outputs;
+  const wanted = isWhole ? pureFiles(lock) : outputs;
   const checked = await verifyFiles(wanted, reading, { progress, signal: drain, tell });
   return { findings, checked };
 }

@@ -46,6 +46,8 @@ export interface CardFacts {
   readonly sentenceSettings?: SentenceSettings | undefined;
   /** Where llama.cpp is known to differ from the original. */
   readonly differences?: readonly string[];
+  /** The section that this one replaces, if the source is not there to give the two facts above. */
+  readonly earlierSection?: string | undefined;
   /** Undefined if nothing was measured, or the model has no experts. */
   readonly coverage:
     | { readonly floor: number; readonly layers: readonly Omit<LayerCoverage, 'below'>[] }
@@ -54,12 +56,16 @@ export interface CardFacts {
   readonly perplexity: { readonly value: number; readonly error: number } | undefined;
 }
 
+const PROMPTS = /^## Prompts\n.*?(?=\n\n## )/gms;
+const LIMITS = /^## Limits\n(?:\n- .*)+/gm;
+
 export function sectionOf(facts: CardFacts): string {
   const { lock, model, source } = facts;
   const rows = rowsOf(lock);
   const author = source.author === undefined ? '' : `, by ${markdownText(source.author)},`;
   const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
   const isGenerative = facts.use === 'chat' || facts.use === 'completion';
+  const kept = (pattern: RegExp) => facts.earlierSection?.match(pattern)?.at(-1);
   const sections = [
     `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that ${rebuildersText(lock)} can rebuild to the byte.`,
     lock.base === undefined ? '' : 'Below, "the original" is the merged model, not its base.',
@@ -73,13 +79,13 @@ export function sectionOf(facts: CardFacts): string {
     ...companionSections(lock, recommended(rows, model), rows, options),
     isGenerative ? samplingSection(model.general, lock.options.overrideKv) : '',
     chatSection(facts.chatFormat),
-    facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
+    facts.use === 'embedding' ? (kept(PROMPTS) ?? promptsSection(facts.sentenceSettings)) : '',
     qualitySection(rows, isScoredAsBest(lock)),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
     reproduceSection(facts),
-    limitsSection(facts),
+    kept(LIMITS) ?? limitsSection(facts),
     licenseSection(facts),
   ];
   return sections.filter((section) => section !== '').join('\n\n');

@@ -5,6 +5,7 @@ import {
   earlierLockPath,
   LOCK_FILE,
   LOCK_SCHEMA_OF_OPTIONS,
+  type LockedOutput,
   type PureLock,
   SIGNATURE_FILE,
 } from '../../../../proto/formats/lockfile.ts';
@@ -13,7 +14,6 @@ import { makeFaults } from '../../../core/release/make-faults.ts';
 import { listEarlier, readCardMeasurements } from '../../../core/release/update/earlier-locks.ts';
 import type { DigestedFolder } from '../digested-folder.ts';
 import { MANIFEST_FILE } from '../release-inputs.ts';
-import type { CarriedOutputs } from './carried-outputs.ts';
 
 export type Measurement = Pick<PureLock, 'calibration' | 'imatrix' | 'moments' | 'measured'>;
 
@@ -33,11 +33,11 @@ export async function keepMeasurement(
 
 /** Copies the signed lockfile of each other version whose tensors the release keeps. */
 export async function putEarlierLocks(
-  { earlier: { lockFile }, outputs }: CarriedOutputs,
+  lock: PureLock,
+  outputs: readonly LockedOutput[],
   version: string,
   folder: DigestedFolder,
 ): Promise<PureLock['earlier']> {
-  const { lock } = lockFile;
   const earlier = listEarlier(lock, outputs, version);
   for (const { quantd } of earlier ?? []) {
     const file = earlierLockPath(quantd);
@@ -49,7 +49,11 @@ export async function putEarlierLocks(
   return earlier;
 }
 
-async function keepFile(lock: PureLock, file: string, folder: DigestedFolder): Promise<void> {
+export async function keepFile(
+  lock: PureLock,
+  file: string,
+  folder: DigestedFolder,
+): Promise<void> {
   const sha256 = await folder.put(file, await readNeeded(file, folder));
   if (!lock.files.some((listed) => listed.file === file && listed.sha256 === sha256))
     throw new FaultError(makeFaults.changed, { file });
