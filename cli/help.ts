@@ -59,11 +59,7 @@ const summaries: Readonly<Record<string, Summary>> = {
   },
   update: {
     options: 'add remove chat-template message check dry-run delete-uploaded overwrite yes',
-    examples: [
-      'update me/name-GGUF',
-      'update me/name-GGUF --add IQ4_XS',
-      'update --check me/one-GGUF me/two-GGUF',
-    ],
+    examples: ['update me/name-GGUF', 'update me/name-GGUF --add IQ4_XS', "update --check 'me/*'"],
   },
   plan: {
     options: 'type best fits vram size calibration base out json',

@@ -30,6 +30,7 @@ import { openSource, openSourceFile } from './adapters/disk/source/source-direct
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import type { Allowance } from './adapters/hub/open-hub.ts';
+import { listReleases } from './adapters/hub/list-releases.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { pageOutTo } from './adapters/native/page-out.ts';
@@ -285,6 +286,11 @@ export class Service implements LocalService {
 
   describeModel(path: string): Promise<GgufModelReport | undefined> {
     return describeModel(path, this.#ports);
+  }
+
+  listReleases(pattern: string, hub: HubAccess, signal: AbortSignal): Promise<string[]> {
+    this.#log.hide(hub.token);
+    return listReleases(pattern, hub, signal);
   }
 
   status(): Status {

@@ -97,6 +97,11 @@ export class Client {
     return (await this.ask('POST', '/v1/gguf-model', { file })) as GgufModelReport | undefined;
   }
 
+  /** The repositories that match `org/PATTERN` and have a lockfile. */
+  async listReleases(pattern: string, hub: HubAccess): Promise<string[]> {
+    return (await this.ask('POST', '/v1/releases', { pattern, hub })) as string[];
+  }
+
   /** Stops a run; the same request resumes it. */
   async stop(run: number): Promise<void> {
     await this.ask('DELETE', `/v1/runs/${run}`);

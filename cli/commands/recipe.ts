@@ -40,7 +40,7 @@ export function addRecipeCommands(program: Command): void {
     if (options.json === true) printJson({ type: 'recipe', ...report });
     else {
       print(renderRecipe(report));
-      const lines = report.faults.flatMap(renderFault);
+      const lines = report.faults.flatMap((fault) => renderFault(fault));
       if (lines.length > 0) writeLines(process.stderr, lines);
     }
     process.exitCode = report.faults[0]?.exit ?? 0;

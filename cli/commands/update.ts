@@ -18,6 +18,7 @@ import { publishingOf, releaseFields, withPublishOptions } from '../options/publ
 import { type OptionsOf, withQueueOptions } from '../options/shared-options.ts';
 import { fileSizes } from '../options/size-options.ts';
 import { baseField, hubOf, sourceOf, withSourceOptions } from '../options/source-options.ts';
+import { checkReleases, findReleases, isPattern } from '../run/check-releases.ts';
 import { isAnsweredYes, isPerson, showPlan, type Terminal } from '../run/confirm-run.ts';
 import { showEvents, showRun } from '../run/show-run.ts';
 import { submit } from '../run/submit.ts';
@@ -28,9 +29,13 @@ export function addUpdateCommand(program: Command): void {
     .command('update')
     .description('bring a release up to date with its source, change its types, and publish it');
   withQueueOptions(withUpdateOptions(command)).action(async (releases, options) => {
+    if (options.check) {
+      const found = await findReleases(releases, options);
+      const checks = found.map((release) => updateRequest(release, options));
+      return await checkReleases(checks, options);
+    }
+    checkUsage(releases, options, command);
     const requests = releases.map((release) => updateRequest(release, options));
-    if (releases.length > 1 && (options.source ?? options.publish) && !options.check)
-      command.error('error: --source and --publish take one release');
     if (options.yes && !requests.some(({ dryRun }) => dryRun))
       return await submit(options, requests);
     let exit = 0;
@@ -42,13 +47,25 @@ export function addUpdateCommand(program: Command): void {
   });
 }
 
+function checkUsage(
+  releases: readonly string[],
+  { exitCode, source, publish }: OptionsOf<typeof withUpdateOptions>,
+  command: Pick<Command, 'error'>,
+): void {
+  if (exitCode) command.error('error: --exit-code cannot be used without --check');
+  if (releases.some(isPattern)) command.error('error: a pattern cannot be used without --check');
+  if (releases.length > 1 && (source ?? publish))
+    command.error('error: --source and --publish take one release');
+}
+
 export function withUpdateOptions(program: Command) {
   const command = program
-    .argument('<releases...>', 'release folders, or org/name on a hub')
+    .argument('<releases...>', "release folders, or org/name on a hub; with --check also 'org/*'")
     .option('--add <sizes>', 'add types or sizes, such as IQ4_XS or 4.5GB', fileSizes, [])
     .option('--plain', 'add the plain types, even if the release has refined mixes')
     .option('--remove <types>', 'remove types, or mmproj or mtp, also from the hub', names, [])
     .option('--check', 'only say whether each release is behind its source, and why')
+    .option('--exit-code', 'with --check: exit with 6 if a release is not up to date')
     .option('--dry-run', 'show what would change and what it costs; write nothing')
     .option('--source <source>', 'follow this source from now on')
     .addOption(new Option('--no-chat-template', "use the source's chat template again"))

@@ -16,6 +16,8 @@ export interface Screen {
   readonly secondsBefore?: number;
   /** The name of the daemon's machine. */
   readonly machine: string;
+  /** The release that the run updates. A command may have several, so its fault and its JSON events name it. */
+  readonly release?: string | undefined;
   /** Called after the fault that ends a run is shown as text. */
   readonly explain?: (fault: FaultMessage) => Promise<void>;
   /** Events that are not shown as text. */

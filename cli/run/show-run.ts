@@ -12,6 +12,7 @@ import {
   type RunEvent,
 } from '../../proto/events/events.ts';
 import { exitCodes } from '../../proto/fault.ts';
+import { HUB_PREFIX } from '../../proto/hub-name.ts';
 import type { RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { wrapped, writeLines, writeWrapped } from '../format.ts';
@@ -81,8 +82,13 @@ export function screenFor(
     json: options.json === true,
     isQuiet: request !== undefined && isQuiet(request, options),
     isVerbose: options.verbose === true,
+    release: request?.kind === 'update' ? withoutPrefix(request.release) : undefined,
     machine,
   };
+}
+
+function withoutPrefix(release: string): string {
+  return release.startsWith(HUB_PREFIX) ? release.slice(HUB_PREFIX.length) : release;
 }
 
 /**
@@ -203,14 +209,14 @@ function textView(screen: Screen, bar: Bar | undefined): View {
   return screen.isQuiet ? new QuietView(screen, bar, full) : full;
 }
 
-export function jsonView({ out }: Pick<Screen, 'out'>): View {
+export function jsonView({ out, release }: Pick<Screen, 'out' | 'release'>): View {
   const events = new JsonEvents();
   return {
     show: (told) => {
       const event = events.complete(told, Date.now());
       const ts = new Date().toISOString();
       // The recorded events of a run that has ended lack the version.
-      out.write(jsonLine({ v: EVENT_VERSION, ...event, ts }));
+      out.write(jsonLine({ v: EVENT_VERSION, ...event, release, ts }));
     },
     // Nothing to finish: every line is complete.
     end: () => undefined,
@@ -306,8 +312,7 @@ class TextView implements View {
         this.#lines(this.#ending(event));
         break;
       case 'fault':
-        this.#bar?.clear();
-        writeLines(this.#screen.err, renderFault(event, this.#screen.err.columns));
+        this.#fault(event);
         break;
       default:
         this.#lines(statelessLines(event, this.#screen.out.columns));
@@ -316,6 +321,12 @@ class TextView implements View {
 
   get #files(): string[] {
     return this.#plan?.outputs.map(({ file }) => file) ?? [];
+  }
+
+  #fault(event: EventOf<'fault'>): void {
+    const { err, release } = this.#screen;
+    this.#bar?.clear();
+    writeLines(err, renderFault(event, err.columns, release));
   }
 
   #move(): void {

@@ -27,7 +27,7 @@ interface ListOptions {
   readonly sources?: readonly string[];
 }
 
-type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true; spread?: true }>> &
+export type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true; spread?: true }>> &
   ListOptions;
 type Show = (client: Client, submission: RunSubmission, terminal: Terminal) => Promise<number>;
 
@@ -38,9 +38,7 @@ export async function submit(
   show: Show = showRun,
 ): Promise<void> {
   const asked = [wanted].flat();
-  const ram = options.ram ?? options.maxBufferSize;
-  const begin = options.solo === true ? connectOwn : connect;
-  const connection = await begin({ ...options, ram });
+  const connection = await connectFor(options);
   const { client, status } = connection;
   const json = options.json === true;
   if (!json && options.solo !== true && process.stderr.isTTY) {
@@ -48,7 +46,7 @@ export async function submit(
     if (lines.length > 0) writeWrapped(process.stderr, lines);
   }
   if (!json) noteFolder(asked);
-  warnOfUnmetLimits(connection, { ...options, ram });
+  warnOfUnmetLimits(connection, withRam(options));
   const terminalOf = (request: RunRequest): Terminal => ({
     ...screenFor(request, options, status.name),
     in: process.stdin,
@@ -78,6 +76,15 @@ export async function submit(
   } finally {
     await connection.close();
   }
+}
+
+/** Finds or starts the daemon that the options ask for. */
+export function connectFor(options: RunOptions): Promise<Connection> {
+  return (options.solo === true ? connectOwn : connect)(withRam(options));
+}
+
+function withRam(options: RunOptions): RunOptions {
+  return { ...options, ram: options.ram ?? options.maxBufferSize };
 }
 
 /** A daemon that was running already keeps its own threads and memory. */

@@ -436,4 +436,6 @@ export interface LocalService {
   inspect(file: string, hub?: HubAccess): Promise<InspectReport>;
   /** Undefined if the path is a checkpoint. */
   describeModel(path: string): Promise<GgufModelReport | undefined>;
+  /** The names of the repositories that match and have a lockfile, sorted. */
+  listReleases(pattern: string, hub: HubAccess, signal: AbortSignal): Promise<string[]>;
 }

@@ -60,5 +60,12 @@ export const reproduceRequest = z.strictObject({
   attest: text.optional(),
 });
 
+/** Lists the releases of one owner on a hub. */
+export const listReleasesRequest = z.strictObject({
+  /** `org/`, and a name with `*` or `?`. */
+  pattern: text,
+  hub: hubAccess,
+});
+
 export type ReproduceRequest = z.infer<typeof reproduceRequest>;
 export type VerifyRequest = z.infer<typeof verifyRequest>;

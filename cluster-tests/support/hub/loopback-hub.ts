@@ -18,6 +18,7 @@ import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { refuse, send, sendJson } from './answers.ts';
 import { sendContent, type Trouble } from './content.ts';
 import { type Habits, refuseExpired, sign, usualHabits } from './habits.ts';
+import { listModels } from './list-models.ts';
 import type { Repository, RepositoryFile } from './repository.ts';
 import { answerUpload, type UploadHub, type Uploads } from './uploads.ts';
 import { XetStorage } from './xet.ts';
@@ -200,6 +201,9 @@ class Hub implements LoopbackHub, UploadHub {
       });
     } else if (trouble?.kind === 'redirect') {
       send(response, 302, '', { location: trouble.location });
+    } else if (url.startsWith('/api/models?')) {
+      const isKnown = KNOWN_TOKENS.some((token) => authorization === `Bearer ${token}`);
+      listModels([...this.#repositories.values()], isKnown, this.url, response);
     } else if (url === '/xet-token') {
       this.#xetToken(response);
     } else {

@@ -29,6 +29,7 @@ import {
   resumeRequest,
   whichRequest,
 } from '../../../proto/requests/cluster-requests.ts';
+import { listReleasesRequest } from '../../../proto/requests/release-requests.ts';
 import { inspectRequest, runSubmission } from '../../../proto/requests/requests.ts';
 import { systemMessage } from '../../../proto/system-faults.ts';
 import type { LocalService, Log } from '../../ports/index.ts';
@@ -98,6 +99,10 @@ export async function serveLocalApi(
     const { file } = await parseBody(inspectRequest, context);
     const model = await service.describeModel(file);
     return model === undefined ? context.body(null, 204) : context.json(model);
+  });
+  app.post('/v1/releases', async (context) => {
+    const { pattern, hub } = await parseBody(listReleasesRequest, context);
+    return context.json(await service.listReleases(pattern, hub, context.req.raw.signal));
   });
   app.post('/v1/runs', async (context) => {
     const { request, ...options } = await parseBody(runSubmission, context);

@@ -177,7 +177,7 @@ export class HubTransport {
   #onHub(url: string): string {
     if (this.#isHub(url)) return url;
     const { pathname, search } = new URL(url);
-    const route = /\/api\/models\/.*/.exec(pathname)?.[0];
+    const route = /\/api\/models(\/.*|$)/.exec(pathname)?.[0];
     if (route !== undefined) return `${this.hubUrl}${route}${search}`;
     throw new FaultError(hubFaults.unexpectedReply, {
       why: 'its file list continues at another address',
