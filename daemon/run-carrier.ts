@@ -16,6 +16,7 @@ import {
   type RunRecord,
 } from '../proto/formats/run-record.ts';
 import type { RunRequest } from '../proto/requests/requests.ts';
+import { hintOfUpdate } from '../proto/update-hints.ts';
 import { errorText, type LogFile } from './adapters/disk/log-file.ts';
 import { outputFreeSpace } from './adapters/disk/output-files.ts';
 import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
@@ -111,7 +112,7 @@ export class RunCarrier {
     const note = (event: RunEvent): void => {
       if (event.type === 'notice') log.write('warn', masked(event.text), { run });
       if (event.type === 'waits') log.write('info', `waiting: ${event.why}`, { run });
-      watch.onEvent(costs.complete(event));
+      watch.onEvent(costs.complete(request.kind === 'update' ? eventOfUpdate(event) : event));
     };
     const startMs = performance.now();
     if ('hub' in request) log.hide(request.hub?.token);
@@ -131,7 +132,7 @@ export class RunCarrier {
     } catch (error) {
       const { level, why } = describeEnd(error, request);
       log.write(level, `${request.kind} has ended: ${masked(why)}`, { run });
-      throw error;
+      throw request.kind === 'update' ? faultOfUpdate(error) : error;
     } finally {
       watches.end(run, !isTrial(request));
     }
@@ -253,6 +254,18 @@ function withoutOthers(ports: StartPorts): StartPorts {
     multiplicationsPerSecond: Math.max(1, multiplicationsPerSecond),
   };
   return { ...ports, offer, network: () => undefined };
+}
+
+function faultOfUpdate(error: unknown): unknown {
+  if (!(error instanceof FaultError)) return error;
+  const hint = hintOfUpdate(error.toMessage().hint);
+  return new FaultError(error.kind, { ...error.detail, hint }, { cause: error });
+}
+
+function eventOfUpdate(event: RunEvent): RunEvent {
+  if (event.type !== 'estimate') return event;
+  const faults = event.faults.map((fault) => ({ ...fault, hint: hintOfUpdate(fault.hint) }));
+  return { ...event, faults };
 }
 
 function describeEnd(

@@ -46,8 +46,10 @@ export function explainUsageError(args: readonly string[], errorText: string): s
   return suggestSynonym(args) !== undefined || hasOtherName(error) ? [error] : [error, ...guess];
 }
 
+/** Whether the unknown option is one of another tool or another command, and so no typo: `--vram` is not `--ram`. */
 function hasOtherName(errorText: string): boolean {
-  return otherNames.has(/unknown option '([^'=]+)/.exec(errorText)?.[1] ?? '');
+  const name = /unknown option '([^'=]+)/.exec(errorText)?.[1];
+  return name !== undefined && [...otherNames].flat().includes(name);
 }
 
 /** For a command of another tool, or `--data DIR` before the command. */
