@@ -37,6 +37,8 @@ async function sectionsOf(argv) {
 
 // An option with the further lines of its description.
 const OPTION = /^ {2}(-\S.*?) {2,}(.*(?:\n {4,}.*)*)\n?/gm;
+// The heading of a group whose options are all shared.
+const EMPTY_GROUP = /^\S.*:\n(\n|$(?!\n))/gm;
 const SHARED_BY_MIN = 3;
 const rowOf = (flags, text) =>
   `| \`${flags}\` | ${text.replace(/\s+/g, ' ').replaceAll('*', '\\*')} |`;
@@ -58,7 +60,7 @@ const own = sections.map(({ words: argv, help }) => {
     named.push(`\`${/--\S+/.exec(flags)}\``);
     return '';
   });
-  const block = rest.replace(/^(\w+ )?options:\n(\n|$(?!\n))/gim, '').trimEnd();
+  const block = rest.replace(EMPTY_GROUP, '').trimEnd();
   const also = `[Shared options](#shared-options): ${named.join(' ')}`;
   return `## ${['quantd', ...argv].join(' ')}\n\n\`\`\`\n${block}\n\`\`\`\n${also}\n`;
 });
