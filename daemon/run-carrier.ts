@@ -9,6 +9,7 @@ import { withoutTextNames } from '../proto/encoding/redact.ts';
 import type { Report, RunEvent } from '../proto/events/events.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
 import {
+  afterReplacing,
   isCheck,
   isQueued,
   isTrial,
@@ -199,8 +200,7 @@ export class RunCarrier {
     return new RunTurns(this.#turnParts(open, work, helpers)).carryOut(
       ({ computes, hasPlanned, report, drain }) =>
         this.#start({
-          request:
-            hasPlanned && 'overwrite' in request ? { ...request, overwrite: false } : request,
+          request: hasPlanned ? afterReplacing(request) : request,
           ports: computes ? ports : { ...ports, offer: idle },
           report,
           drain,

@@ -15,7 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -28,6 +28,8 @@ const SOURCE = 'tiny-gemma4-e';
 const MIX_SOURCE = 'qwen3';
 // The token names it, so that a test has to listen there.
 const ADDRESS = '127.0.0.1:21861';
+// Records name it, so that a test has to replace it.
+const HUB_PORT = 21862;
 // Ten years, the longest that an invite can be good for.
 const TTL = '3660d';
 // Enough for the chunks that are asked for below.
@@ -103,7 +105,7 @@ function enter() {
 async function quantd(machine, args, hear = () => undefined) {
   const child = spawn(process.execPath, [program, ...args, '--json'], {
     cwd: '/srv',
-    env: { ...process.env, QUANTD_DATA: `/srv/${machine}` },
+    env: { ...process.env, QUANTD_DATA: `/srv/${machine}`, HF_HOME: '/srv/hf' },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   let last;
@@ -162,16 +164,22 @@ async function leaveReleases() {
   cpSync('/srv/small-disk', '/srv/releases', { recursive: true });
 }
 
-/** A run of the cluster that its user has cancelled: it leaves a download, sums, and weights on the worker. */
-async function cancelRun() {
-  const { startHub } = await load('support/hub/loopback-hub.ts');
+/** A hub with the model org/tiny. */
+async function serveModel() {
+  const { startHubAt, TOKEN } = await load('support/hub/loopback-hub.ts');
   const { directoryRepository } = await load('support/hub/repository.ts');
   cpSync(`/srv/${MIX_SOURCE}`, '/srv/periodic', { recursive: true });
   const weights = readFileSync('/srv/periodic/model.safetensors');
   const start = 8 + Number(weights.readBigUInt64LE());
   weights.fill(Buffer.from(weights.subarray(start, start + PERIOD_BYTES)), start);
   writeFileSync('/srv/periodic/model.safetensors', weights);
-  const hub = await startHub(await directoryRepository('/srv/periodic', { name: 'org/tiny' }));
+  writeFileSync('/srv/hub-token', TOKEN);
+  const model = await directoryRepository('/srv/periodic', { name: 'org/tiny' });
+  return await startHubAt('127.0.0.1', [model], HUB_PORT);
+}
+
+/** A run of the cluster that its user has cancelled: it leaves a download, sums, and weights on the worker. */
+async function cancelRun(hub) {
   const args = [
     'imatrix',
     'org/tiny',
@@ -185,7 +193,46 @@ async function cancelRun() {
     'never.gguf',
   ];
   await interruptCalibration('nas', args, (command) => command.kill('SIGINT'));
-  await hub.close();
+}
+
+/** A published release, and runs on it that have ended in every way. */
+async function leaveUpdates(hub) {
+  const repository = 'me/tiny-GGUF';
+  const access = ['--hub-url', hub.url, '--hub-token-file', 'hub-token'];
+  const update = ['update', repository, '--out', 'published', '--yes'];
+  /** Runs a command while the hub answers `path` with an error, and calls `interrupt` once it has. */
+  const disturb = async (args, path, status, interrupt = () => undefined) => {
+    const before = hub.asked.length;
+    hub.rule({ at: 'hub', path, times: 1000, trouble: { kind: 'status', status } });
+    let [command, hasEnded] = [undefined, false];
+    const ended = quantd('shelf', [...args, ...access], (_, child) => {
+      command = child;
+    }).finally(() => {
+      hasEnded = true;
+    });
+    while (!hasEnded && !hub.asked.slice(before).some(({ url }) => url.includes(path)))
+      await sleep(20);
+    interrupt(command);
+    const { code, last } = await ended;
+    if (code === 0) throw new Error(`${args[0]} was not disturbed: ${JSON.stringify(last)}`);
+    hub.calm();
+  };
+  const kill = () => end('shelf', 'SIGKILL');
+  const plain = ['--type', 'Q4_0', '--calibration', 'none', '--no-score', '--out', 'published'];
+  await mustQuantd('shelf', ['release', 'org/tiny', ...plain, '--publish', repository, ...access]);
+  await mustQuantd('shelf', ['reproduce', repository, ...access]);
+  // Run 3 is killed, run 4 fails, run 5 is paused and then cancelled, and run 6 is killed.
+  await disturb([...update, '--by', 'Abandoned'], 'org/tiny/tree', 503, kill);
+  await disturb([...update, '--add', 'TQ2_0'], `${repository}/commit`, 403);
+  const publish = ['publish', 'published/tiny-GGUF', '--yes'];
+  await disturb(publish, `${repository}/commit`, 503, (command) => command.kill('SIGTERM'));
+  await mustQuantd('shelf', ['cancel', '5']);
+  await disturb([...update, '--add', 'TQ1_0'], `${repository}/commit`, 503, kill);
+  for (const [file, bytes] of hub.uploads.repositories.get(repository).files) {
+    const path = join('/srv/repository', file);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, bytes);
+  }
 }
 
 /** The releases of `--best` and of `--refine`, and an imatrix. */
@@ -233,12 +280,15 @@ async function record() {
   const text = readFileSync(join(root, 'fixtures/evaluation.txt'));
   writeFileSync('/srv/text.txt', text.subarray(0, TEXT_BYTES));
   await makeFiles();
+  const hub = await serveModel();
+  await leaveUpdates(hub);
   // The slowest kernels leave time to interrupt a calibration.
   process.env.QUANTD_ISA = 'scalar';
   await leaveQueue();
   await startDaemon('nas', UP, 0);
   await leaveReleases();
-  await cancelRun();
+  await cancelRun(hub);
+  await hub.close();
   for (const machine of ['attic', 'nas']) end(machine, 'SIGTERM');
   while (['attic', 'nas', 'desk'].some((machine) => existsSync(`/srv/${machine}/lock`)))
     await sleep(100);
@@ -246,11 +296,12 @@ async function record() {
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
   const archive = join(folder, 'data.tar.gz');
-  const folders = ['nas', 'attic', 'desk', 'studio', 'releases', 'first'];
+  const machines = ['nas', 'attic', 'desk', 'studio', 'shelf'];
+  const folders = [...machines, 'releases', 'first', 'periodic', 'published', 'repository'];
   const kept = [...folders, 'imatrix.gguf', 'token', 'text.txt', ...Object.keys(recipes)];
   // The larger of the outputs would be most of it, and shows nothing that the other does not.
-  // The default text comes with every version.
-  const omitted = ['Measured-one-bit.gguf', 'quantd-default-2.jsonl', 'api.sock'];
+  // The default text comes with every version, and a daemon writes the random bytes of its reserve again.
+  const omitted = ['Measured-one-bit.gguf', 'quantd-default-2.jsonl', 'api.sock', 'reserve'];
   const left = omitted.map((name) => `--exclude=${name}`);
   execFileSync('tar', ['--create', '--gzip', '--file', archive, '-C', '/srv', ...left, ...kept]);
   console.log(archive);

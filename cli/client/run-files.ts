@@ -7,14 +7,14 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import type { RunEvent } from '../../proto/events/events.ts';
 import {
-  hasEnded,
   historyFileName,
+  isOpen,
   RUNS_FOLDER,
   type RunRecord,
   recordFileName,
   recordNumbers,
 } from '../../proto/formats/run-record.ts';
-import { parseRecord } from '../../proto/formats/upgrade-run-record.ts';
+import { parseRecords } from '../../proto/formats/upgrade-run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { join } from '../system/paths.ts';
 import { type Client, ReportedFault } from './client.ts';
@@ -23,10 +23,10 @@ import { type Client, ReportedFault } from './client.ts';
 export function readRuns(directory: string): RunRecord[] {
   const folder = join(directory, RUNS_FOLDER);
   const numbers = recordNumbers(tryRead(() => readdirSync(folder)) ?? []);
-  return numbers.flatMap((run) => {
-    const text = tryRead(() => readFileSync(join(folder, recordFileName(run)), 'utf8'));
-    return parseRecord(text ?? '') ?? [];
-  });
+  const texts = numbers.flatMap(
+    (run) => tryRead(() => readFileSync(join(folder, recordFileName(run)), 'utf8')) ?? [],
+  );
+  return parseRecords(texts).map(({ record }) => record);
 }
 
 /** The events of a run that has ended. */
@@ -61,6 +61,3 @@ export async function* eventsOfRun(
     yield* readHistory(directory, run);
   }
 }
-
-export const isOpen = (record: RunRecord): boolean =>
-  !hasEnded(record) && record.state !== 'stopped';

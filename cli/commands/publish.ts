@@ -14,7 +14,7 @@ import type { Client } from '../client/client.ts';
 import { countedText, writeLines } from '../format.ts';
 import { collect } from '../options/option-values.ts';
 import { deleteUploadedOption, messageOption } from '../options/publish-options.ts';
-import { withDaemonOptions } from '../options/shared-options.ts';
+import { withDetachOptions } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { isAnsweredYes, isPerson, type Terminal } from '../run/confirm-run.ts';
 import { showRun } from '../run/show-run.ts';
@@ -53,7 +53,9 @@ export function addPublishCommand(program: Command): void {
         '\nFiles that the hub already has are skipped, also after an interruption.' +
         '\nOutputs that --leave left on other machines are uploaded from there.',
     );
-  withDaemonOptions(withHubOptions(command)).action((folder, options) => {
+  withDetachOptions(withHubOptions(command)).action((folder, options) => {
+    if (options.detach && (!options.yes || options.dryRun))
+      command.error('error: --detach cannot be used without --yes, or with --dry-run');
     const request: PublishRequest = {
       kind: 'publish',
       folder: resolve(folder),

@@ -7,12 +7,18 @@
 import { hostname } from 'node:os';
 import { type Command, InvalidArgumentError } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
-import { hasEnded, mayRetry, type RunRecord } from '../../proto/formats/run-record.ts';
+import {
+  hasEnded,
+  isOpen,
+  isUpload,
+  mayRetry,
+  type RunRecord,
+} from '../../proto/formats/run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { linesOf } from '../../proto/reports/run-lines.ts';
 import { ReportedFault } from '../client/client.ts';
 import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
-import { eventsOfRun, isOpen, readHistory, readRuns } from '../client/run-files.ts';
+import { eventsOfRun, readHistory, readRuns } from '../client/run-files.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson, printVerbatim } from '../format.ts';
 import { type Shared, verboseOption, withShared } from '../options/shared-options.ts';
@@ -44,8 +50,9 @@ export function addRunsCommands(program: Command): void {
     const lines = linesOf(shown, status?.runs, new Date()).map((line, at): ListedRun => {
       const record = shown[at] as RunRecord;
       const events = isOpen(record) ? [] : readHistory(directory, record.run);
+      const { folder, published, typed: command } = record;
       const retries = mayRetry(record, records);
-      return { ...line, ...outcomeOf(events), command: record.typed, mayRetry: retries };
+      return { ...line, ...outcomeOf(events), folder, published, command, mayRetry: retries };
     });
     if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
     else if (lines.length > 0) printVerbatim(renderRuns(lines, process.stdout.columns));
@@ -161,7 +168,7 @@ async function retryRuns(records: readonly RunRecord[], options: RetryOptions): 
   const { client, status } = await connect(options);
   for (const { run, request } of records) {
     const hubUrl = 'hub' in request ? request.hub?.url : undefined;
-    const hub = hubOf({ hubUrl, hubTokenFile }, request.kind === 'publish' ? 'upload' : 'download');
+    const hub = hubOf({ hubUrl, hubTokenFile }, isUpload(request) ? 'upload' : 'download');
     // A daemon that has just started has resumed a paused run by itself.
     const isLive = status.runs.some((live) => live.run === run);
     if (!isLive) await client.ask('POST', `/v1/runs/${run}/continue`, hub);

@@ -10,7 +10,7 @@ import type { Command } from 'commander';
 import { LOCK_FILE } from '../../proto/formats/lockfile.ts';
 import { wholeNumber } from '../options/option-values.ts';
 import { releaseFields } from '../options/publish-options.ts';
-import { withDaemonOptions } from '../options/shared-options.ts';
+import { withDetachOptions } from '../options/shared-options.ts';
 import { sourceFields, withSourceOptions } from '../options/source-options.ts';
 import { showRun } from '../run/show-run.ts';
 import { submit } from '../run/submit.ts';
@@ -35,7 +35,7 @@ export function addVerifyCommand(program: Command): void {
     )
     .option('--signer <peer>', 'require a signature by this peer id')
     .addHelpText('after', '\nLists every problem and exits with 6 if there are any.');
-  withDaemonOptions(withSourceOptions(command)).action((release, options) => {
+  withDetachOptions(withSourceOptions(command)).action((release, options) => {
     const { source, signer, spot } = options;
     const request = {
       kind: 'verify',

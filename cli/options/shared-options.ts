@@ -51,12 +51,10 @@ export function withDaemonOptions<A extends unknown[], O extends OptionValues>(
 }
 
 /** The same, and those of a run that may take long. */
-export function withQueueOptions<A extends unknown[], O extends OptionValues>(
+export function withDetachOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
-  const queued = command
-    .addOption(verboseOption())
-    .option('--now', "do not wait for other runs, or for the machine's hours")
+  const detached = command
     .addOption(
       new Option('--detach', 'return immediately; quantd attach follows the run').conflicts('solo'),
     )
@@ -65,5 +63,16 @@ export function withQueueOptions<A extends unknown[], O extends OptionValues>(
         'solo',
       ),
     );
-  return withDaemonOptions(queued);
+  return withDaemonOptions(detached);
+}
+
+/** The same, and those of a run that waits for others. */
+export function withQueueOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return withDetachOptions(
+    command
+      .addOption(verboseOption())
+      .option('--now', "do not wait for other runs, or for the machine's hours"),
+  );
 }

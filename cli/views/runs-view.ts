@@ -3,7 +3,7 @@
 import { basename } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
-import type { TypedCommand } from '../../proto/formats/run-record.ts';
+import type { RunRecord, TypedCommand } from '../../proto/formats/run-record.ts';
 import type { RunLine } from '../../proto/reports/run-lines.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { secondsText, tableText, wrapped } from '../format.ts';
@@ -12,7 +12,7 @@ import { programName, withProgramName } from '../program-name.ts';
 import { machinesText, outputsText, scoreText, stateLabel } from './overview-view.ts';
 import type { RunOutcome } from './run-outcome.ts';
 
-export interface ListedRun extends RunLine, RunOutcome {
+export interface ListedRun extends RunLine, RunOutcome, Pick<RunRecord, 'folder' | 'published'> {
   readonly command: TypedCommand | undefined;
   readonly mayRetry: boolean;
 }
@@ -36,6 +36,7 @@ export function renderRuns(lines: readonly ListedRun[], columns: number | undefi
   const body = lines.flatMap((line, index) => [
     ...wrap(table[index] ?? ''),
     ...fileLines(line).map(indent),
+    ...releaseLines(line).map(indent),
     ...whyText(line).map(indent).flatMap(wrap),
     // A command that is wrapped cannot be pasted.
     ...commandLines(line).map(indent),
@@ -50,6 +51,13 @@ function fileLines({ files }: ListedRun): string[] {
     scoreText({ score }),
   ]);
   return tableText(rows, [1]);
+}
+
+function releaseLines({ folder, published }: ListedRun): string[] {
+  const lines = folder === undefined ? [] : [`folder: ${pathText(folder)}`];
+  if (published === undefined) return lines;
+  const { repository, url } = published;
+  return [...lines, `published to ${repository}${published.private ? ' (private)' : ''}: ${url}`];
 }
 
 function whyText({ why, state, fault, warnings }: ListedRun): string[] {

@@ -33,10 +33,12 @@ import { sampleCases } from '../support/soak.ts';
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4-e');
 const QWEN3 = join(root, 'fixtures', 'published', 'qwen3');
-const versions = readdirSync(join(root, 'fixtures', 'released'));
+const versions = readdirSync(join(root, 'fixtures', 'released')).sort(compareVersions);
 
 // As the token names it.
 const ADDRESS = '127.0.0.1:21861';
+
+const BEST = '--name Best --type Q2_K --best --ctx 64 --chunks 4 --no-score'.split(' ');
 
 // What `verify` warns of and ends with 0 all the same.
 const IS_ELSEWHERE = 'QD-6535';
@@ -44,8 +46,11 @@ const OTHER_VERSION = 'QD-6521';
 
 type EventOf<Type extends RunEvent['type']> = Extract<RunEvent, { type: Type }>;
 
-const isSince = (version: string, first: string): boolean =>
-  version.localeCompare(first, 'en', { numeric: true }) >= 0;
+function compareVersions(one: string, other: string): number {
+  return one.localeCompare(other, 'en', { numeric: true });
+}
+
+const isSince = (version: string, first: string): boolean => compareVersions(version, first) >= 0;
 
 /** The source and options of the smaller release that is left on another machine. */
 function describePruned(version: string): { source: string; options: string[] } {
@@ -140,15 +145,27 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
     });
   }
 
-  if (isSince(version, '0.9.0')) {
+  const repeatBest = () => run('laptop', 'release', QWEN3, ...BEST, '--out', 'releases');
+
+  // Its method gave other tensors.
+  if (version === '0.9.0') {
     test('repeating the command of a --best release keeps its file, and points to update', async () => {
       const before = digestsOf(at('releases', 'Best-GGUF'));
-      const options = '--name Best --type Q2_K --best --ctx 64 --chunks 4 --no-score'.split(' ');
-      const repeated = run('laptop', 'release', QWEN3, ...options, '--out', 'releases');
-      await expect(repeated).rejects.toThrow(/quantd update .*QD-6001/);
+      await expect(repeatBest()).rejects.toThrow(/quantd update .*QD-6001/);
       expect(digestsOf(at('releases', 'Best-GGUF'))).toEqual(before);
     });
+  }
 
+  if (isSince(version, '0.10.0')) {
+    test('repeating the command of a --best release keeps its tensors', async () => {
+      const [output] = lockOf('Best-GGUF').lock.outputs;
+      await repeatBest();
+      const file = at('releases', 'Best-GGUF', output?.file ?? '');
+      expect(await tensorsOf(file)).toEqual(lockedTensors(output));
+    });
+  }
+
+  if (isSince(version, '0.9.0')) {
     test('an interrupted run, and one that waited behind it, make the files of new runs', async () => {
       cpSync(QWEN3, at('qwen3'), { recursive: true });
       for (const name of ['1.json', '2.json']) {

@@ -19,11 +19,13 @@ import {
   lockSignature,
 } from '../../proto/formats/lockfile.ts';
 import { OUTPUT_RECORDS_VERSION, outputRecords } from '../../proto/formats/output-records.ts';
+import { PUBLISHED_SCHEMA, publishedRecord } from '../../proto/formats/published-record.ts';
 import { RECIPE_SCHEMA, recipeFile } from '../../proto/formats/recipe-file.ts';
 import {
   REMOTE_OUTPUTS_SCHEMA,
   remoteOutputsRecord,
 } from '../../proto/formats/remote-outputs-record.ts';
+import { REPOSITORY_SCHEMA, repositoryRecord } from '../../proto/formats/repository-record.ts';
 import { RECORD_VERSION } from '../../proto/formats/run-record.ts';
 import { SPREAD_STATE_VERSION, spreadState } from '../../proto/formats/spread-record.ts';
 import { runRequest } from '../../proto/requests/requests.ts';
@@ -31,21 +33,23 @@ import { root } from '../support/built.ts';
 
 /** Each format, its number, and its number and fields in the last release. Update those with a release. */
 const FORMATS: [string, z.ZodType, number, { number: number; fields: string }][] = [
-  ['lockfile', lockFile, LOCK_SCHEMA, { number: 8, fields: '77992c04df48' }],
-  ['signature', lockSignature, LOCK_SCHEMA, { number: 8, fields: 'b174edc77c4c' }],
-  ['attestations', attestationLine, LOCK_SCHEMA, { number: 8, fields: 'eb5b776b74ae' }],
-  ['recipe', recipeFile, RECIPE_SCHEMA, { number: 5, fields: 'f394f3bfe46f' }],
-  ['outputs.json', outputRecords, OUTPUT_RECORDS_VERSION, { number: 2, fields: '3b128b4eee47' }],
+  ['lockfile', lockFile, LOCK_SCHEMA, { number: 9, fields: '8c9b68e9212b' }],
+  ['signature', lockSignature, LOCK_SCHEMA, { number: 9, fields: 'b174edc77c4c' }],
+  ['attestations', attestationLine, LOCK_SCHEMA, { number: 9, fields: 'eb5b776b74ae' }],
+  ['recipe', recipeFile, RECIPE_SCHEMA, { number: 6, fields: '1efc26bb3d84' }],
+  ['outputs.json', outputRecords, OUTPUT_RECORDS_VERSION, { number: 3, fields: '29a6e2fa6f7d' }],
   [
     'left record',
     remoteOutputsRecord,
     REMOTE_OUTPUTS_SCHEMA,
     { number: 1, fields: '83e1e6b596be' },
   ],
-  ['request of a run record', runRequest, RECORD_VERSION, { number: 6, fields: '04123dff199e' }],
+  ['request of a run record', runRequest, RECORD_VERSION, { number: 7, fields: '8fa429f09dca' }],
   ['spread record', spreadState, SPREAD_STATE_VERSION, { number: 2, fields: '9123a52a7c94' }],
-  ['cluster file', clusterFile, CLUSTER_FILE_VERSION, { number: 1, fields: 'd0f09974512d' }],
+  ['cluster file', clusterFile, CLUSTER_FILE_VERSION, { number: 2, fields: '7d8edbd5cff3' }],
   ['limits', limitsFile, LIMITS_FILE_VERSION, { number: 1, fields: '9939ebda0537' }],
+  ['repository record', repositoryRecord, REPOSITORY_SCHEMA, { number: 1, fields: 'fcf751e585c1' }],
+  ['published record', publishedRecord, PUBLISHED_SCHEMA, { number: 1, fields: '62c339cd29a8' }],
 ];
 
 /** The path of each field in a JSON schema. */

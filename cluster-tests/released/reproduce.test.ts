@@ -73,6 +73,7 @@ describe.each(['verify', 'reproduce'])('%s with the source', (command) => {
   test.each([
     ['0.7.0', 'Pruned-GGUF', QWEN3],
     ['0.8.0', 'Pruned-GGUF', QWEN3],
+    ['0.10.0', 'Best-GGUF', QWEN3],
   ])('finds the same tensors as %s in %s', async (version, release, source) => {
     const result = await run(command, unpack(version, release), source);
     expect(result).toMatchObject({ code: 0, faults: [] });

@@ -15,8 +15,9 @@ import { readLock } from '../../daemon/core/release/read-lock.ts';
 import { lockFile } from '../../proto/formats/lockfile.ts';
 import { RECORD_VERSION } from '../../proto/formats/run-record.ts';
 import { parseSpreadState, spreadState } from '../../proto/formats/spread-record.ts';
-import { parseRecord } from '../../proto/formats/upgrade-run-record.ts';
+import { parseRecords } from '../../proto/formats/upgrade-run-record.ts';
 import { runRequest } from '../../proto/requests/requests.ts';
+import { TOKEN } from '../support/hub/loopback-hub.ts';
 
 const fixtures = join(import.meta.dirname, '..', '..', 'fixtures');
 const unpacked = mkdtempSync(join(tmpdir(), 'quantd-upgrades-'));
@@ -36,35 +37,36 @@ function readStored(pattern: RegExp): string[] {
   );
 }
 
+const parseRecord = (text: string) => parseRecords([text])[0]?.record;
 const numbersUpTo = (last: number): number[] => Array.from({ length: last }, (_, at) => at + 1);
 const distinct = (numbers: readonly unknown[]): unknown[] => [...new Set(numbers)].sort();
 
-test('lockfiles 1 to 8 open with all their outputs and options', () => {
+test('lockfiles 1 to 9 open with all their outputs and options', () => {
   const numbers = readStored(/(quantd\.lock|lockfile-\d+)\.json$/).map((text) => {
     const stored = JSON.parse(text);
     const { lock, run } = readLock(Buffer.from(text));
     expect(lockFile.safeParse({ lock, run }).error).toBeUndefined();
     expect(run).toEqual({ commit: '3ed4e69', ...stored.run });
     expect(lock.outputs).toEqual(stored.lock.outputs);
-    const { name, types, pruneLayers, splitMaxBytes } = stored.lock.wishes;
+    const { name, types, pruneLayers, splitMaxBytes } = stored.lock.options ?? stored.lock.wishes;
     expect(lock.options).toMatchObject({ name, types, pruneLayers });
     expect(lock.options.splitMaxBytes).toBe(splitMaxBytes);
     return lock.schema;
   });
-  expect(distinct(numbers)).toEqual(numbersUpTo(8));
+  expect(distinct(numbers)).toEqual(numbersUpTo(9));
 });
 
-test('recipes 1 to 5 open with all their outputs', () => {
+test('recipes 1 to 6 open with all their outputs', () => {
   const numbers = readStored(/\.toml$/).map((text) => {
     const stored = parseToml(text);
     const { recipe } = readRecipe(stored, placeIn(undefined));
     expect(recipe?.outputs).toHaveLength((stored['output'] as unknown[]).length);
     return stored['recipe'];
   });
-  expect(distinct(numbers)).toEqual(numbersUpTo(5));
+  expect(distinct(numbers)).toEqual(numbersUpTo(6));
 });
 
-test("run records 1 to 6 open with a request that today's daemon accepts", () => {
+test("run records 1 to 7 open with a request that today's daemon accepts", () => {
   const numbers = readStored(/(runs.\d+|run-record-\d+)\.json$/).map((text) => {
     const { v, run, state, request } = JSON.parse(text);
     const record = parseRecord(text);
@@ -73,7 +75,7 @@ test("run records 1 to 6 open with a request that today's daemon accepts", () =>
     expect(runRequest.safeParse(record?.request).error).toBeUndefined();
     return v;
   });
-  expect(distinct(numbers)).toEqual(numbersUpTo(6));
+  expect(distinct(numbers)).toEqual(numbersUpTo(7));
 });
 
 test("only releases that today's method cannot make are marked as retired", () => {
@@ -114,6 +116,26 @@ test('a waiting run that has asked for a method stays in the queue', () => {
   const record = parseRecord(JSON.stringify({ ...stored, state: 'waits', request }));
   expect(record?.state).toBe('waits');
   expect(runRequest.parse(record?.request)).toMatchObject({ sizes: [{ type: 'Q3_K_M' }] });
+});
+
+test('of the runs that 0.10.0 has left, only the one that continues keeps its token', () => {
+  const texts = readStored(/^0\.10\.0.shelf.runs.\d+\.json$/);
+  expect(texts.filter((text) => text.includes(TOKEN))).toHaveLength(3);
+  const parsed = parseRecords(texts).sort((one, other) => one.record.run - other.record.run);
+  const rows = parsed.map(({ record, isOutdated }) => [
+    `${record.request.kind} ${record.state}`,
+    JSON.stringify(record).includes(TOKEN),
+    isOutdated,
+  ]);
+  expect(rows).toEqual([
+    ['release done', false, false],
+    ['reproduce done', false, false],
+    // It was killed, and its user has gone on with other runs.
+    ['update stopped', false, true],
+    ['update failed', false, false],
+    ['publish stopped', false, true],
+    ['update runs', true, true],
+  ]);
 });
 
 test('a run record of a later version is not misread', () => {

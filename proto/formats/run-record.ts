@@ -19,7 +19,7 @@ export const LAST_RUN_FILE = 'last';
 export const RESERVE_FILE = 'reserve';
 
 /** Raise it when a field changes, also one of the request. upgrade-run-record.ts reads the earlier versions. */
-export const RECORD_VERSION = 7;
+export const RECORD_VERSION = 8;
 
 /** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
 export const DRY_RUNS_FROM = 1_000_000_000;
@@ -49,6 +49,9 @@ export interface RunRecord {
   readonly typed?: TypedCommand | undefined;
   /** Whether the run has replaced outputs of others: then the files there are its own. */
   readonly hasReplaced?: boolean;
+  /** Of a release: its folder, and its last commit by this run. Absent before version 8. */
+  readonly folder?: string | undefined;
+  readonly published?: Publication | undefined;
   /** ISO 8601: the time of the request, of the last start, and of the end. */
   readonly asked: string;
   readonly began?: string;
@@ -74,6 +77,14 @@ export interface TypedCommand {
   readonly directory: string;
 }
 
+export interface Publication {
+  /** `org/name`. */
+  readonly repository: string;
+  readonly private?: boolean | undefined;
+  readonly commit: string;
+  readonly url: string;
+}
+
 export interface RunProgress {
   readonly stage: StageName;
   readonly bytesDone: number;
@@ -83,6 +94,24 @@ export interface RunProgress {
 
 export const hasEnded = ({ state }: Pick<RunRecord, 'state'>): boolean =>
   state === 'done' || state === 'failed';
+
+/** Whether the run is active, or continues by itself. Only such a record has a token. */
+export const isOpen = ({ state }: Pick<RunRecord, 'state'>): boolean =>
+  !hasEnded({ state }) && state !== 'stopped';
+
+/** The address of a proxy may hold a password. Certificates matter only while the run connects. */
+export function withoutSecrets(request: RunRequest): RunRequest {
+  if (!('hub' in request) || request.hub === undefined) return request;
+  const { token, login, proxy, certificates, ...hub } = request.hub;
+  return { ...request, hub };
+}
+
+/** The request of a run that has replaced the outputs of others, so that the files there are its own. */
+export function afterReplacing(request: RunRequest): RunRequest {
+  // To an update, `overwrite` is the permission to follow new weights, which it needs until its end.
+  if (request.kind === 'update' || !('overwrite' in request)) return request;
+  return { ...request, overwrite: false };
+}
 
 export const recordFileName = (run: number): string => `${run}.json`;
 export const historyFileName = (run: number): string => `${run}.ndjson`;
@@ -128,8 +157,9 @@ export function isAhead(other: RunRecord, { run, isSpread }: RunRecord): boolean
 /** Whether `quantd retry` can resume the run: it has not finished, and no later run has repeated its command. */
 export function mayRetry(record: RunRecord, all: readonly RunRecord[]): boolean {
   if (!['paused', 'stopped', 'failed'].includes(record.state)) return false;
-  const encode = ({ request }: RunRecord): string =>
-    JSON.stringify({ ...request, hub: undefined, overwrite: undefined });
+  // A user repeats a command with `--overwrite` or `--yes`, and `verify` draws a seed each time.
+  const ignored = { hub: undefined, overwrite: undefined, confirmed: undefined, seed: undefined };
+  const encode = ({ request }: RunRecord): string => JSON.stringify({ ...request, ...ignored });
   const own = encode(record);
   return !all.some((later) => later.run > record.run && encode(later) === own);
 }
@@ -142,6 +172,11 @@ export function isTrial(request: RunRequest): boolean {
 /** Whether it is a dry run that a command makes unasked, before its real run. */
 export function isCheck(request: RunRequest): boolean {
   return isTrial(request) && 'isStrict' in request && request.isStrict === true;
+}
+
+/** Whether the run sends a release to a hub, if it gets that far. */
+export function isUpload(request: RunRequest): boolean {
+  return request.kind === 'publish' || ('publish' in request && request.publish !== undefined);
 }
 
 /** The source of a run, as the user named it. */

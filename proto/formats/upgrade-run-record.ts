@@ -1,14 +1,16 @@
 /**
  * Reads a run record of any version as one of today's. No other code knows the earlier versions.
  *
- *   text ──▶ storedRecord ──▶ upgradeRecord ──▶ RunRecord
+ *   texts ──▶ storedRecord ──▶ upgradeRecord ──▶ a RunRecord each
  *
  * The schema names only what identifies a record and what an upgrade changes, so that no change of a limit drops a
  * run from the queue. The daemon checked the request when it accepted the run.
  */
 
 import * as z from 'zod';
-import { RECORD_VERSION, type RunRecord } from './run-record.ts';
+import { FaultError } from '../fault.ts';
+import { handledFaults } from '../handled-faults.ts';
+import { isOpen, RECORD_VERSION, type RunRecord, withoutSecrets } from './run-record.ts';
 
 const storedRequest = z.looseObject({
   kind: z.string(),
@@ -21,25 +23,59 @@ const storedRecord = z.looseObject({
   v: z.number().int().min(1).max(RECORD_VERSION),
   run: z.number(),
   state: z.string(),
+  began: z.string().optional(),
   request: storedRequest,
 });
 
 type StoredRequest = z.infer<typeof storedRequest>;
 type StoredRecord = z.infer<typeof storedRecord>;
 
-/** Undefined if the text is not a record, or one of a later version. */
-export function parseRecord(text: string): RunRecord | undefined {
+export interface ParsedRecord {
+  readonly record: RunRecord;
+  /** Whether the file must be written again: it has a token that no run needs, or an open run of an earlier version. */
+  readonly isOutdated: boolean;
+}
+
+/** @param texts of one data directory. Those that are no records, or are of a later version, are left out. */
+export function parseRecords(texts: readonly string[]): ParsedRecord[] {
+  const all = texts.flatMap((text) => parseStored(text) ?? []);
+  return all.map((stored) => {
+    const record = upgradeRecord(stored) as unknown as RunRecord;
+    if (isOpen(record) && !isPassedOver(stored, all))
+      return { record, isOutdated: stored.v !== RECORD_VERSION };
+    const closed = {
+      ...(isOpen(record) ? stopped(record) : record),
+      request: withoutSecrets(record.request),
+    };
+    return { record: closed, isOutdated: JSON.stringify(closed) !== JSON.stringify(record) };
+  });
+}
+
+function stopped({ ended, ...record }: RunRecord): RunRecord {
+  const fault = new FaultError(handledFaults.interrupted).toMessage();
+  return { ...record, state: 'stopped', fault };
+}
+
+function parseStored(text: string): StoredRecord | undefined {
   try {
-    const stored = storedRecord.parse(JSON.parse(text));
-    const record = stored.v === RECORD_VERSION ? stored : upgradeRecord(stored);
-    return record as unknown as RunRecord;
+    return storedRecord.parse(JSON.parse(text));
   } catch {
     return undefined;
   }
 }
 
-/** Versions 2 to 6 only added optional fields. */
+/**
+ * 0.10.0 could not read its own records of these kinds, and never resumed them. If its user has gone on with other
+ * runs, such a run could now undo those, so it waits for `quantd retry`.
+ */
+function isPassedOver({ v, run, request }: StoredRecord, all: readonly StoredRecord[]): boolean {
+  if (v > 7 || (request.kind !== 'update' && request.kind !== 'reproduce')) return false;
+  return all.some((later) => later.run > run && later.began !== undefined);
+}
+
+/** Versions 2 to 6, and 8, only added optional fields. */
 function upgradeRecord(stored: StoredRecord): StoredRecord {
+  if (stored.v === RECORD_VERSION) return stored;
   // The run begins its unfinished outputs again, so it needs its `overwrite` again too.
   const { request, compatVersion, beganWith, hasReplaced, ...record } = stored;
   return { ...record, v: RECORD_VERSION, request: upgradeRequest(request) };

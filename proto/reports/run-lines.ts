@@ -66,7 +66,9 @@ export function linesOf(
 function madeBy(request: RunRequest): Pick<RunLine, 'types' | 'best' | 'out'> {
   const types = 'types' in request ? request.types : 'type' in request ? [request.type] : [];
   const best = 'best' in request ? request.best : undefined;
-  return { types, best, out: ('out' in request ? request.out : undefined) ?? null };
+  // An update of a folder has an `out` too, and does not use it.
+  const out = 'out' in request && request.kind !== 'update' ? request.out : undefined;
+  return { types, best, out: out ?? null };
 }
 
 function progressOf(
@@ -107,7 +109,7 @@ function whyOf(
     case 'paused':
       return `the daemon or the command was asked to stop: ${continues}`;
     case 'stopped':
-      return `it was cancelled: quantd retry ${run} continues it, and so does the same command`;
+      return `it was ${record.ended === undefined ? 'interrupted' : 'cancelled'}: quantd retry ${run} continues it, and so does the same command`;
     case 'waits':
       return others === undefined
         ? `no daemon is running: ${continues}`

@@ -5,6 +5,8 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import {
   hasEnded,
@@ -15,12 +17,14 @@ import {
   recordFileName,
   recordNumbers,
 } from '../../../proto/formats/run-record.ts';
-import { parseRecord } from '../../../proto/formats/upgrade-run-record.ts';
+import { type ParsedRecord, parseRecords } from '../../../proto/formats/upgrade-run-record.ts';
 import { systemFault, systemFaults } from '../../../proto/system-faults.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import type { RunRecords } from '../../ports/queue.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { rm } from '../system/files.ts';
 import { openDurableFiles, readText } from './durable-files.ts';
+import { isTemporaryName } from './whole-file.ts';
 
 // Of the runs that are done, and of those that have failed. That is a few months with a run each night.
 const ENDED_MAX = 100;
@@ -32,13 +36,19 @@ const REWRITE_MS = 5000;
 export async function openRunRecords(directory: string): Promise<RunRecords> {
   const files = openDurableFiles(directory);
   const names = await files.list();
-  const records = await readLatestRecords(directory);
+  const parsed = await parseLatestRecords(directory);
+  const records = parsed.map(({ record }) => record);
   const spent = await readText(files, LAST_RUN_FILE);
   // No run gets the number of a file that is there, whoever has written it.
   const taken = recordNumbers(names.map((name) => name.replace(/\.ndjson$/, '.json')));
   const last = Math.max(Number.parseInt(spent, 10) || 0, taken.at(-1) ?? 0);
   const writer = new RecordWriter(files, names.includes(RESERVE_FILE));
-  for (const record of records) await writer.dropOldest(record);
+  await removeUnfinishedWrites(directory);
+  for (const { record, isOutdated } of parsed) {
+    // A full disk must not keep the daemon from starting.
+    if (isOutdated) await writer.write(record).catch(() => undefined);
+    else await writer.dropOldest(record);
+  }
   const write = (name: string, text: string) => files.write(name, Buffer.from(text));
   return {
     last,
@@ -47,6 +57,13 @@ export async function openRunRecords(directory: string): Promise<RunRecords> {
     spend: (run) => write(LAST_RUN_FILE, `${run}\n`),
     appendHistory: (run, events) => write(historyFileName(run), linesOf(events)),
   };
+}
+
+/** A crash during a write leaves a copy of the record, with its token. */
+async function removeUnfinishedWrites(directory: string): Promise<void> {
+  const names = await readdir(directory).catch(() => []);
+  for (const name of names.filter(isTemporaryName))
+    await rm(join(directory, name), { force: true });
 }
 
 /** A run that fails on a full disk must be recorded as that: otherwise it would look as if the daemon was killed. */
@@ -119,14 +136,18 @@ class RecordWriter {
 const isFull = (error: unknown): boolean => systemFault(error)?.kind === systemFaults.diskFull;
 
 /** The records with the highest numbers, ascending. */
-export async function readLatestRecords(
+export async function readLatestRecords(directory: string, most?: number): Promise<RunRecord[]> {
+  return (await parseLatestRecords(directory, most)).map(({ record }) => record);
+}
+
+async function parseLatestRecords(
   directory: string,
-  most: number = Number.POSITIVE_INFINITY,
-): Promise<RunRecord[]> {
+  most = Number.POSITIVE_INFINITY,
+): Promise<ParsedRecord[]> {
   const files = openDurableFiles(directory);
   const numbers = recordNumbers(await files.list()).slice(-most);
   const texts = await Promise.all(numbers.map((run) => readText(files, recordFileName(run))));
-  return texts.flatMap((text) => parseRecord(text) ?? []);
+  return parseRecords(texts);
 }
 
 /** The events of a run that has ended; none if the daemon was killed. */

@@ -1,13 +1,16 @@
 /** How the record of a run changes as the run stops, ends and continues. */
 
+import type { RunEvent } from '../../../proto/events/events.ts';
 import type { FaultMessage } from '../../../proto/fault.ts';
 import {
+  afterReplacing,
   hasEnded,
   placeOf,
   RECORD_VERSION,
   type RunProgress,
   type RunRecord,
   type RunState,
+  withoutSecrets,
 } from '../../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
@@ -50,9 +53,17 @@ export function secondsRun({ state, began, secondsBefore }: RunRecord, now: Date
   return secondsBefore + Math.max(0, (now.getTime() - Date.parse(began)) / 1000);
 }
 
-/** Once a run has replaced the outputs of others, the files there are its own. */
 export function wantedOf({ request, hasReplaced = false }: RunRecord): RunRequest {
-  return hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
+  return hasReplaced ? afterReplacing(request) : request;
+}
+
+/** What the record must remember of an event, if anything. */
+export function changeBy(event: RunEvent): Partial<RunRecord> | undefined {
+  if (event.type === 'plan') return { hasReplaced: true };
+  if (event.type === 'release' || event.type === 'update') return { folder: event.path };
+  if (event.type !== 'published') return undefined;
+  const { repository, commit, url } = event;
+  return { published: { repository, private: event.private, commit, url } };
 }
 
 /** Token, proxy, certificates and working directory may differ. */
@@ -60,13 +71,6 @@ export function isSame(one: RunRequest, other: RunRequest): boolean {
   const encode = (request: RunRequest): string =>
     canonicalJson({ ...withoutSecrets(request), workingDirectory: undefined });
   return encode(one) === encode(other);
-}
-
-/** The address of a proxy may hold a password. Certificates matter only while the run connects. */
-function withoutSecrets(request: RunRequest): RunRequest {
-  if (!('hub' in request) || request.hub === undefined) return request;
-  const { token, login, proxy, certificates, ...hub } = request.hub;
-  return { ...request, hub };
 }
 
 export function describeRun({ request }: RunRecord): string {

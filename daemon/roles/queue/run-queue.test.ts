@@ -189,6 +189,41 @@ test('a run that repeatedly crashes its daemon is abandoned', async () => {
   expect(disk.get(1)).toMatchObject({ state: 'failed', fault: { code: 'QD-7102' } });
 });
 
+test('a resumed update may still follow new weights, while other runs keep what they have made', async () => {
+  const disk = new Map<number, RunRecord>();
+  const life = new Life(disk);
+  const update = {
+    kind: 'update',
+    release: '/release',
+    source: '/b',
+    out: '/out',
+    overwrite: true,
+  };
+  await life.queue.submit(request('/a', { overwrite: true }), {});
+  await life.queue.submit(runRequest.parse(update), { isBeside: true });
+  await settled();
+  for (const { report } of life.running.values()) report({ type: 'plan' } as RunEvent);
+  await settled();
+  const next = new Life(disk);
+  await next.queue.resume();
+  await settled();
+  expect(next.started).toMatchObject([{ overwrite: false }, { overwrite: true }]);
+});
+
+test('a paused run that is cancelled forgets its token, and calls its command once', async () => {
+  const disk = new Map<number, RunRecord>();
+  const life = new Life(disk);
+  const run = await life.queue.submit(request('hf:a/b', { hub: { token: 'hf_secret' } }), {});
+  await life.queue.pause(run.run);
+  await life.follow(run);
+  expect(JSON.stringify(disk.get(1))).toContain('hf_secret');
+  await life.queue.stop(run.run);
+  await life.queue.stop(run.run);
+  expect(disk.get(1)).toMatchObject({ state: 'stopped', fault: { code: 'QD-1301' } });
+  expect(JSON.stringify(disk.get(1))).not.toContain('hf_secret');
+  expect(life.notified).toEqual([1]);
+});
+
 test('a request with a rejected URL is not recorded', async () => {
   const disk = new Map<number, RunRecord>();
   const refused = new Life(disk).queue.submit(request('hf:a/b', { hub: { url: 'refused' } }), {});

@@ -22,6 +22,7 @@ import type { LocalRuns, QueuePorts, ReleaseOptions, Submitted } from '../../por
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
 import {
+  changeBy,
   continued,
   describeRun,
   type EndState,
@@ -137,7 +138,7 @@ export class RunQueue implements LocalRuns {
 
   /** An earlier run of the same request, to be continued. */
   #takeResting(request: RunRequest): RunRecord | undefined {
-    const earlier = [...this.#resting.values()].find((record) => isSame(record.request, request));
+    const earlier = [...this.#resting.values()].findLast((one) => isSame(one.request, request));
     if (earlier !== undefined) this.#resting.delete(earlier.run);
     return earlier;
   }
@@ -153,6 +154,7 @@ export class RunQueue implements LocalRuns {
       run: begun?.run ?? (isTrial(request) ? ++this.#lastDryRun : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
+      folder: request.kind === 'publish' ? request.folder : undefined,
       ...begun,
       state: 'waits',
       request,
@@ -176,12 +178,13 @@ export class RunQueue implements LocalRuns {
 
   async stop(run: number): Promise<void> {
     const resting = this.#resting.get(run);
-    if (resting === undefined) await this.#drain(this.#heldOf(run), 'stopped');
-    else {
-      const stopped: RunRecord = { ...resting, state: 'stopped' };
-      this.#resting.set(run, stopped);
-      await this.#ports.records.write(stopped);
-    }
+    if (resting === undefined) return await this.#drain(this.#heldOf(run), 'stopped');
+    if (resting.state === 'stopped') return;
+    const fault = this.#faultOfEnding('stopped');
+    const stopped = endedRecord(resting, 'stopped', fault, this.#ports.date());
+    this.#resting.set(run, stopped);
+    await this.#ports.records.write(stopped);
+    this.#ports.notify(stopped);
   }
 
   async pause(run: number): Promise<void> {
@@ -281,10 +284,10 @@ export class RunQueue implements LocalRuns {
       if (event.type === 'assigned') void this.#noteBegin(held, event.machines);
       if (event.type === 'waits') this.#noteWait(held, event.why);
       if (event.type === 'continues') this.#noteWaitOver(held);
-      if (event.type === 'plan') {
-        this.#change(held, { hasReplaced: true });
-        void this.#write(held);
-      }
+      const change = changeBy(event);
+      if (change === undefined) return;
+      this.#change(held, change);
+      void this.#write(held);
     };
     try {
       const wanted = wantedOf(held.record);
