@@ -33,6 +33,14 @@ export const tinyFiles = (): Record<string, Uint8Array | string> => ({
   'chat_template.jinja': templateWith('Be brief.'),
 });
 
+/** The file of the source in which a weight differs. */
+export function withOtherWeights(): Record<string, Uint8Array> {
+  const file = 'model-00001-of-00002.safetensors';
+  const bytes = readFileSync(join(root, 'fixtures/tiny-gemma4', file));
+  bytes.writeUInt8(bytes.readUInt8(bytes.length - 2) ^ 64, bytes.length - 2);
+  return { [file]: bytes };
+}
+
 export function findEvents<Type extends RunEvent['type']>(
   events: readonly RunEvent[],
   type: Type,

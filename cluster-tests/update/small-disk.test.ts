@@ -10,7 +10,16 @@ import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
 import { isLeftToSoak, soakTest } from '../support/soak.ts';
-import { digestsOf, Publisher, QUICK, SOURCE, templateWith, tensorsOf } from './publisher.ts';
+import {
+  digestsOf,
+  findEvents,
+  Publisher,
+  QUICK,
+  SOURCE,
+  templateWith,
+  tensorsOf,
+  withOtherWeights,
+} from './publisher.ts';
 
 // quantd leaves this much of a disk free.
 const RESERVE_BYTES = 64 * 2 ** 20;
@@ -60,23 +69,42 @@ async function verifyEachCommit(): Promise<void> {
 }
 
 /** Publishes the release at once, and then from a disk that holds only a part of it. */
-async function publishTwice(args: string[], run: (args: string[]) => Promise<unknown>) {
+async function publishTwice(
+  args: string[],
+  run: (args: string[]) => Promise<unknown>,
+  afterwards?: (out: string) => Promise<void>,
+) {
   await me.run(release('me/whole', me.at('whole'), ...args), 'done', me.at('whole/data'));
   const { outputs } = me.lock('me/whole');
   const bytes = outputs.reduce((sum, output) => sum + output.bytes, 0);
   const size = RESERVE_BYTES + Math.round(0.75 * bytes);
   await withSmallDisk(join(me.path, 'disk'), String(size), async ({ path }) => {
     await run(release('me/parts', path, ...args));
+    expect(me.hub.uploads.commits.length).toBeGreaterThan(2);
+    expect(digestsOf(me.lock('me/parts'))).toEqual(digestsOf(me.lock('me/whole')));
+    await afterwards?.(path);
   });
-  expect(me.hub.uploads.commits.length).toBeGreaterThan(2);
+}
+
+async function switchToNewWeights(out: string): Promise<void> {
+  me.serve(withOtherWeights());
+  const update = ['--overwrite', '--delete-uploaded', '--yes', '--out'];
+  await me.run(['update', 'me/whole', ...update, me.at('whole')], 'done', me.at('whole/data'));
+  const commits = me.hub.uploads.commits.length;
+  const events = await me.run(['update', 'me/parts', ...update, out]);
+  expect(JSON.stringify(findEvents(events, 'notice'))).toContain('too small for all types');
+  expect(me.hub.uploads.commits).toHaveLength(commits + 1);
   expect(digestsOf(me.lock('me/parts'))).toEqual(digestsOf(me.lock('me/whole')));
 }
 
-test.skipIf(cannotMount)('plain types are published in batches that fit the disk', async () => {
-  const types = ['--type', 'Q8_0,Q6_K,Q5_0,Q4_0', '--no-score'];
-  await publishTwice(types, (args) => me.run(args));
-  await verifyEachCommit();
-});
+test.skipIf(cannotMount)(
+  'types are published in batches that fit the disk, and new weights replace them in one commit',
+  async () => {
+    const types = ['--type', 'Q8_0,Q6_K,Q5_0,Q4_0', '--no-score'];
+    await publishTwice(types, (args) => me.run(args), switchToNewWeights);
+    await verifyEachCommit();
+  },
+);
 
 test.skipIf(cannotMount || isLeftToSoak('the default release in batches'))(
   'the default release is the same in batches, whenever it is killed',

@@ -126,7 +126,8 @@ async function describeRemaining(
   const source = `${place}/${file}`;
   const request = requestFromLock(earlier.lockFile.lock, {
     source: { source, hub },
-    texts: [], imatrix: undefined,
+    texts: [],
+    imatrix: undefined,
     out: '',
   });
   return await describeHeaders(request, ports, signal);

@@ -105,11 +105,7 @@ export async function reproduce(
   await checkSpace(lock, place);
   const done = await make(lockFile, paths, { place, ports, report, drain });
   const made = await ports.openRelease(`${place.path}/${name}`);
-  const compared = await compare(
-    lock,
-    { folder, made, isOwn: isOwn && !lockFile.run.isEdited },
-    { ports, progress, drain },
-  );
+  const compared = await compare(lockFile, { folder, made, isOwn }, { ports, progress, drain });
   const faults = compared.findings.filter(({ severity }) => severity === 'fault');
   if (faults.length > 0) await requireCpu(place, made, ports);
   tell(compared.findings);
@@ -328,7 +324,9 @@ async function compare(
   if (bytes === undefined) throw new FaultError(releaseFaults.noLock, { file: made.path });
   const again = readLock(bytes).lock;
   const isWhole = isOwn && !run.isEdited;
-  const findings = isWhole ? compareWhole(lock, again) : compareTensors(lock.outputs, again.outputs);
+  const findings = isWhole
+    ? compareWhole(lock, again)
+    : compareTensors(lock.outputs, again.outputs);
   if (findings.length > 0) return { findings, checked: [] };
   const digests = new Map(lock.outputs.map(({ file, sha256 }) => [file, sha256]));
   const outputs = pureFiles(again).filter(({ file }) => digests.has(file));
