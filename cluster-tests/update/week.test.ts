@@ -177,7 +177,7 @@ test('a new end token changes headers, but another RoPE base needs new tensors',
   expect(plan?.keys).toEqual(['tokenizer.ggml.eos_token_id']);
   await me.run(update('--override-kv', 'gemma4.rope.freq_base=float:5', '--yes'), 'QD-6908');
   me.serve({ ...template, 'config.json': config.replace(/("rope_theta": )[\d.]+/, '$1123') });
-  expect((await checkPlan())?.otherTensors).toMatch(/config.json/);
+  expect((await checkPlan())?.otherTensors).toMatch(/other settings of the model/);
 });
 
 test("at a terminal, update asks about another's key, about new weights, and before it publishes", async () => {
@@ -214,7 +214,7 @@ test("at a terminal, update asks about another's key, about new weights, and bef
     return questions;
   };
   const [before, commits] = [me.lock(REPOSITORY), me.hub.uploads.commits.length];
-  expect((await answer('y', 'n')).join()).toMatch(/weights have changed.*publish this to/s);
+  expect((await answer('y', 'n')).join()).toMatch(/other weights.*publish this to/s);
   expect(me.hub.uploads.commits).toHaveLength(commits);
   await answer('y', 'y');
   expect(me.lastTitle).toMatch(/^Quantize again/);

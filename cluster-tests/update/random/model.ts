@@ -119,7 +119,7 @@ export class Model {
 
   /** @param shown the editor's texts that were there when the command began */
   #noteConsent({ kind, by, options }: Command, shown: ReadonlySet<string>): void {
-    const { own, dropped } = this.#people[by];
+    const { dropped } = this.#people[by];
     const overwrites = options.includes('--overwrite');
     // In `update`, the option only allows new tensors.
     const replacesRelease = overwrites && (kind === 'release' || kind === 'publish');
@@ -127,10 +127,13 @@ export class Model {
     if (options.includes('--remove')) dropped.add(fileOf(options[1] ?? ''));
     if (replacesRelease || options.includes('--prune'))
       for (const file of OUTPUTS) dropped.add(file);
-    const local = this.#world.localFiles(by);
-    if (overwrites && kind !== 'publish')
-      for (const [file, text] of own) if (textOf(local[file]) !== text) own.delete(file);
+    if (overwrites && kind !== 'publish') this.#forgetReplaced(by);
     if (replacesRelease) this.#forgetOverwritten(shown);
+  }
+
+  #forgetReplaced(by: PublisherName): void {
+    const [{ own }, local] = [this.#people[by], this.#world.localFiles(by)];
+    for (const [file, text] of own) if (textOf(local[file]) !== text) own.delete(file);
   }
 
   #forgetOverwritten(shown: ReadonlySet<string>): void {

@@ -16,7 +16,7 @@ const REASONS = [
   ['weights', OTHER_WEIGHTS],
   ['layout', "the model's settings arranged its weights in another way"],
   ['encoders', 'it was made from other vision or audio encoders'],
-  ['forward', 'it was calibrated or scored when the model computed something else'],
+  ['forward', 'it was calibrated or scored with other settings of the model'],
   ['score', 'it was scored on other tokens'],
 ] as const;
 

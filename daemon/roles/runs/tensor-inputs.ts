@@ -100,10 +100,9 @@ export function digestTensorSources(
   ports: InputPorts,
 ): Pick<TensorInputs, 'weights' | 'layout'> {
   const used = wantedFiles({ ...model, tensors }, files);
-  const sources = tensors.map(({ name, shape, source }) => [name, shape, source]);
   return {
     weights: runId(ports.sha256, used.map(({ file }) => digests.get(file) ?? '').sort()),
-    layout: digestValues(sources, digests, ports),
+    layout: digestValues(tensors, digests, ports),
   };
 }
 
