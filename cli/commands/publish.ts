@@ -35,7 +35,7 @@ export function addPublishCommand(program: Command): void {
     .option('-y, --yes', 'upload without asking for confirmation')
     .option('--add <file>', 'also upload this file of the folder (repeatable)', collect)
     .option('--prune', 'delete the files of earlier uploads that the release no longer has')
-    .option('--overwrite', 'replace files in the repository that quantd did not upload')
+    .option('--overwrite', "replace another release, or other people's files of the same names")
     .option('--dry-run', 'list the files without uploading them')
     .option('--private', 'create a private repository, and refuse a public one')
     .addOption(

@@ -74,7 +74,7 @@ export function withUpdateOptions(program: Command) {
     .option('--card <file>', 'your own Markdown for the top of the model card')
     .option('--add-rebuilt <files>', 'add the attestations of others', list, [])
     .option('--calibration <files>', 'the private calibration texts, if they have moved', list, [])
-    .option('--overwrite', 'quantize everything again, as new weights need')
+    .option('--overwrite', 'quantize everything again if the weights have changed')
     .option('--signer <peer>', 'build on a release that this other key has signed')
     .addOption(allowOption())
     .option('-o, --out <dir>', 'for org/name: parent directory of <Model>-GGUF (default: here)')
