@@ -24,6 +24,10 @@ const OUTPUTS = TYPES.map(fileOf);
 
 const textOf = (bytes: Uint8Array | undefined): string => new TextDecoder().decode(bytes);
 
+/** In `update`, the option only allows new tensors. */
+const replacesRelease = ({ kind, options }: Command): boolean =>
+  options.includes('--overwrite') && (kind === 'release' || kind === 'publish');
+
 interface Person {
   /** Local files that the user has written, and that exist nowhere else. */
   readonly own: Map<string, string>;
@@ -94,6 +98,7 @@ export class Model {
     const before = {
       lock: textOf(world.hubFiles.get(LOCK_FILE)),
       isPrivate: world.isPrivate,
+      source: world.hubSource,
       onHub: world.hubLock?.outputs.map(({ file }) => file) ?? [],
       local: OUTPUTS.filter((file) => file in world.localFiles(command.by)),
     };
@@ -105,6 +110,11 @@ export class Model {
       const isListed = world.hubLock?.outputs.some((output) => output.file === file);
       const isKept = isListed || (!before.onHub.includes(file) && file in local);
       expect(isKept || person.dropped.has(file), `${file} is lost`).toBe(true);
+    }
+    if (before.source !== undefined && !replacesRelease(command)) {
+      expect(world.hubSource?.name, 'the release of another model').toBe(before.source.name);
+      const { version } = before.source;
+      expect(world.hubSource?.version, 'an update was undone').toBeGreaterThanOrEqual(version);
     }
     if (before.isPrivate !== undefined) expect(world.isPrivate).toBe(before.isPrivate);
     else if (person.hasPublishedPrivately && !command.options.includes('--public'))
@@ -118,17 +128,15 @@ export class Model {
   }
 
   /** @param shown the editor's texts that were there when the command began */
-  #noteConsent({ kind, by, options }: Command, shown: ReadonlySet<string>): void {
+  #noteConsent(command: Command, shown: ReadonlySet<string>): void {
+    const { kind, by, options } = command;
     const { dropped } = this.#people[by];
-    const overwrites = options.includes('--overwrite');
-    // In `update`, the option only allows new tensors.
-    const replacesRelease = overwrites && (kind === 'release' || kind === 'publish');
     if (options.includes('--public')) this.#isSecretShared ||= this.#world.isPrivate === false;
     if (options.includes('--remove')) dropped.add(fileOf(options[1] ?? ''));
-    if (replacesRelease || options.includes('--prune'))
+    if (replacesRelease(command) || options.includes('--prune'))
       for (const file of OUTPUTS) dropped.add(file);
-    if (overwrites && kind !== 'publish') this.#forgetReplaced(by);
-    if (replacesRelease) this.#forgetOverwritten(shown);
+    if (options.includes('--overwrite') && kind !== 'publish') this.#forgetReplaced(by);
+    if (replacesRelease(command)) this.#forgetOverwritten(shown);
   }
 
   #forgetReplaced(by: PublisherName): void {

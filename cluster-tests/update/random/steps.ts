@@ -70,15 +70,17 @@ export function randomSteps(seed: number, count: number): Step[] {
     [6, () => command('release')],
     [8, () => command('update')],
     [8, () => command('update by name')],
-    [4, () => command('publish')],
-    [2, () => ({ kind: 'new template' })],
+    [6, () => command('publish')],
+    [3, () => ({ kind: 'new template' })],
     [1, () => ({ kind: 'new weights' })],
-    [1, () => ({ kind: 'delete repository' })],
+    [2, () => ({ kind: 'delete repository' })],
     [2, () => ({ kind: 'edit card' })],
     [2, () => ({ kind: 'put on hub', file: pick(['notes.md', 'notes.md', fileOf(pick(TYPES))]) })],
     [2, () => local('delete local file')],
     [1, () => local('replace local file')],
   ];
   const makers = weighted.flatMap(([weight, make]) => Array.from({ length: weight }, () => make));
-  return [command('release'), ...Array.from({ length: count - 1 }, () => pick(makers)())];
+  const options = ['--type', pick(TYPES), ...(seed % 4 === 0 ? ['--private'] : [])];
+  const first = { ...command('release'), options, failure: undefined };
+  return [first, ...Array.from({ length: count - 1 }, () => pick(makers)())];
 }

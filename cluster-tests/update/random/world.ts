@@ -51,6 +51,14 @@ export class World {
     return bytes && readLock(bytes).lock;
   }
 
+  /** The source of the hub's release, and the place of its commit among all that were served. */
+  get hubSource(): { readonly name: string; readonly version: number } | undefined {
+    const { repository: name, commit = '' } = this.hubLock?.source ?? {};
+    return name === undefined
+      ? undefined
+      : { name, version: [...this.#commits.keys()].indexOf(commit) };
+  }
+
   folderOf(by: PublisherName): string {
     return join(this.#me.at(`${by}/${this.#name}`), 'tiny-GGUF');
   }
