@@ -191,7 +191,6 @@ class Hub implements LoopbackHub, UploadHub {
       if (refuseExpired(this.habits, new URL(url, this.url), response)) return;
     }
     const trouble = this.#troubleOf(at, url, range);
-    if (trouble?.kind === 'meanwhile') trouble.act();
     if (trouble?.kind === 'status') {
       send(response, trouble.status, trouble.text ?? '', trouble.headers);
     } else if (trouble?.kind === 'text') {
@@ -235,6 +234,7 @@ class Hub implements LoopbackHub, UploadHub {
     if (rule.pass > 0) rule.pass--;
     else {
       rule.left--;
+      if (rule.trouble.kind === 'meanwhile') rule.trouble.act();
       return rule.trouble;
     }
     return undefined;

@@ -20,6 +20,7 @@ import {
 } from '../../core/release/update/change-types.ts';
 import { updateFaults } from '../../core/release/update/faults.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
+import { editRelease, isEdit } from '../release/carry/edit-release.ts';
 import type { Updating } from '../release/carry/plan-carrying.ts';
 import { listWrittenFiles } from '../release/guarded-folder.ts';
 import { publishFaults } from '../release/publish-faults.ts';
@@ -28,7 +29,6 @@ import type { RunContext } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
 import { type Origin, repositoryOf } from '../shared/source-origin.ts';
 import { describeEdit, describeUpdate } from './describe-update.ts';
-import { editRelease, isEdit } from './edit-release.ts';
 import { type Base, openBase, syncFolder } from './open-base.ts';
 import { requestOfUpdate } from './update-request.ts';
 import { planEarly, type UpdatePorts, upload, withOneEnd } from './upload.ts';

@@ -6,43 +6,43 @@
  * No GGUF changes. The card then lacks what only the source could tell, so `reproduce` compares just the GGUFs.
  */
 
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError } from '../../../../proto/fault.ts';
 import {
   EARLIER_FOLDER,
   LOCK_SCHEMA,
   type LockedOutput,
   type LockFile,
   type PureLock,
-} from '../../../proto/formats/lockfile.ts';
-import { HUB_PREFIX } from '../../../proto/hub-name.ts';
-import type { UpdateRequest } from '../../../proto/requests/requests.ts';
-import { peerIdOf } from '../../core/membership/peer-id.ts';
-import { renderRecipe } from '../../core/recipe/render-recipe.ts';
-import { PICTURE_FILE } from '../../core/release/card/card-chart.ts';
-import { rowsOf } from '../../core/release/card/card-rows.ts';
+} from '../../../../proto/formats/lockfile.ts';
+import { HUB_PREFIX } from '../../../../proto/hub-name.ts';
+import type { UpdateRequest } from '../../../../proto/requests/requests.ts';
+import { peerIdOf } from '../../../core/membership/peer-id.ts';
+import { renderRecipe } from '../../../core/recipe/render-recipe.ts';
+import { PICTURE_FILE } from '../../../core/release/card/card-chart.ts';
+import { rowsOf } from '../../../core/release/card/card-rows.ts';
 import {
   CARD_FILE,
   checkSection,
   decodeCard,
   splitCard,
-} from '../../core/release/card/card-text.ts';
-import { sourceCardOf, statedHead } from '../../core/release/card/source-card.ts';
-import { requestFromLock } from '../../core/release/rebuild.ts';
-import { RECIPE_FILE } from '../../core/release/shell.ts';
-import { type Entry, withEntries } from '../../core/release/update/change-types.ts';
-import { updateFaults } from '../../core/release/update/faults.ts';
-import { describeHeaders } from '../inputs/open-layout.ts';
-import { AttestationLog } from '../release/attestation-log.ts';
-import { keepFile, keepMeasurement, putEarlierLocks } from '../release/carry/carried-inputs.ts';
-import { type EarlierRelease, findKept } from '../release/carry/earlier-release.ts';
-import { DigestedFolder } from '../release/digested-folder.ts';
-import { gatherComparisons } from '../release/gather-comparisons.ts';
-import { guardFolder } from '../release/guarded-folder.ts';
-import { gatherClaims } from '../release/rebuilders.ts';
-import { inheritedKeys, putCard, readOwnCard, writeCard } from '../release/release-card.ts';
-import type { ReleasePorts } from '../release/release-ports.ts';
-import { writeLock } from '../release/write-lock.ts';
-import type { RunContext } from '../runs/run-ports.ts';
+} from '../../../core/release/card/card-text.ts';
+import { sourceCardOf, statedHead } from '../../../core/release/card/source-card.ts';
+import { requestFromLock } from '../../../core/release/rebuild.ts';
+import { RECIPE_FILE } from '../../../core/release/shell.ts';
+import { type Entry, withEntries } from '../../../core/release/update/change-types.ts';
+import { updateFaults } from '../../../core/release/update/faults.ts';
+import { describeHeaders } from '../../inputs/open-layout.ts';
+import type { RunContext } from '../../runs/run-ports.ts';
+import { AttestationLog } from '../attestation-log.ts';
+import { DigestedFolder } from '../digested-folder.ts';
+import { gatherComparisons } from '../gather-comparisons.ts';
+import { guardFolder } from '../guarded-folder.ts';
+import { gatherClaims } from '../rebuilders.ts';
+import { inheritedKeys, putCard, readOwnCard, writeCard } from '../release-card.ts';
+import type { ReleasePorts } from '../release-ports.ts';
+import { writeLock } from '../write-lock.ts';
+import { keepFile, keepMeasurement, putEarlierLocks } from './carried-inputs.ts';
+import { type EarlierRelease, findKept } from './earlier-release.ts';
 
 export interface Edit {
   readonly asked: UpdateRequest;
