@@ -12,6 +12,7 @@ import { type Publisher, readFiles, templateWith } from '../publisher.ts';
 import type { Command, Failure, PublisherName } from './steps.ts';
 
 const PLAIN = ['--calibration', 'none', '--no-score'];
+const WEIGHTS = 'model.safetensors';
 const REFUSAL = { kind: 'status', status: 403 } as const;
 
 export class World {
@@ -73,10 +74,7 @@ export class World {
   }
 
   changeWeights(step: number): void {
-    const weights = Buffer.from(this.#files['model.safetensors'] ?? []);
-    for (let at = weights.length - 2 * step; at > weights.length / 2; at -= 998)
-      weights.writeUInt8(weights.readUInt8(at) ^ 8, at);
-    this.#files['model.safetensors'] = weights;
+    this.#files[WEIGHTS] = withFlippedBits(this.#files[WEIGHTS], step);
     this.#serveSources();
   }
 
@@ -136,7 +134,8 @@ export class World {
   #serveSources(): void {
     for (const name of [this.#open, this.secret]) {
       const access = name === this.secret ? 'private' : 'open';
-      const files = { ...this.#files, 'README.md': `---\nlicense: mit\n---\n${access}\n` };
+      const own = name === this.secret && { [WEIGHTS]: withFlippedBits(this.#files[WEIGHTS], 400) };
+      const files = { ...this.#files, ...own, 'README.md': '---\nlicense: mit\n---\n' };
       const repository = memoryRepository(files, { name, access });
       this.#me.hub.serve(repository);
       const directory = this.#me.at(`sources/${repository.commit}/tiny`);
@@ -145,6 +144,14 @@ export class World {
       this.#commits.set(repository.commit, directory);
     }
   }
+}
+
+/** Each offset gives other weights. */
+function withFlippedBits(file: Uint8Array | undefined, offset: number): Buffer {
+  const bytes = Buffer.from(file ?? []);
+  for (let at = bytes.length - 2 * offset; at > bytes.length / 2; at -= 998)
+    bytes.writeUInt8(bytes.readUInt8(at) ^ 8, at);
+  return bytes;
 }
 
 function ruleOf(failure: Failure, onRace: () => void): Rule {

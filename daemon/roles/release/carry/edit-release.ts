@@ -42,7 +42,7 @@ import { inheritedKeys, putCard, readOwnCard, writeCard } from '../release-card.
 import type { ReleasePorts } from '../release-ports.ts';
 import { writeLock } from '../write-lock.ts';
 import { keepFile, keepMeasurement, putEarlierLocks } from './carried-inputs.ts';
-import { type EarlierRelease, findKept } from './earlier-release.ts';
+import { type EarlierRelease, findKept, readLockedHeader } from './earlier-release.ts';
 
 export interface Edit {
   readonly asked: UpdateRequest;
@@ -121,6 +121,8 @@ async function describeRemaining(
   const lost = outputs.find(({ file }) => !kept.has(file))?.file;
   if (lost !== undefined)
     throw new FaultError(updateFaults.otherFile, { file: lost, why: 'it is missing' });
+  const local = outputs.filter(({ file }) => !kept.get(file)?.isOnHub);
+  for (const output of local) await readLockedHeader(output, { ...earlier, hub: undefined }, ports);
   const file = outputs[0]?.file ?? '';
   const place = kept.get(file)?.isOnHub ? `${HUB_PREFIX}${repository}` : earlier.outDir;
   const source = `${place}/${file}`;
