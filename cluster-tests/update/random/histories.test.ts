@@ -36,7 +36,8 @@ test.for(SEEDS)('history %i', async (seed) => {
     if (ending === undefined) continue;
     taken.push(`  ${ending}`);
     endings.push(ending);
-    expect(ending, taken.join('\n')).toMatch(/^(done|QD-[26]\d+)$/);
+    // A refusal is about the hub, a file that is no GGUF, or the release. It is never an internal error.
+    expect(ending, taken.join('\n')).toMatch(/^(done|QD-[26]\d+|QD-3101)$/);
   }
 });
 
