@@ -116,7 +116,7 @@ soakTest(
   async () => {
     const coordinator = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b', isa: 'scalar' }]);
-    const options = [...TWINS, '--score-chunks', '4'];
+    const options = [...TWINS, '--score-chunks', '8'];
     await startRun(['release', ...args('release', SOURCE, ...options)], coordinator.data).done;
     const folder = at('release', 'm-GGUF');
     expect(digestsOf(folder)).toEqual(digestsOf(at('two')));
