@@ -126,7 +126,7 @@ const optionGroups: Readonly<Record<string, Names>> = {
     split-max-size split-max-tensors keep-split flat-parts allow compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',
   'Run options:': 'yes detach keep-going now notify spread solo data threads gpu ram verbose json',
-  'Aliases from llama.cpp:': 'chunk max-buffer-size',
+  'Aliases from llama.cpp:': 'chunk max-buffer-size target-size target-bpw',
 };
 
 // A shorter list is easier to read without headings.

@@ -318,7 +318,7 @@ function withOutputOptions(command: Command) {
       mmprojTypes,
     )
     .addOption(allowOption())
-    .option('--compat <tool>', 'llama-quantize: also write the same header as that tool');
+    .option('--compat <tool>', 'llama-quantize: also write the same header as v1.2 of that tool');
 }
 
 /** `--out` may name one output as a file; an existing directory counts as a directory, whatever its extension. */

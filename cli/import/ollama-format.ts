@@ -133,7 +133,9 @@ function* listCandidates(
   // A template or a parser would turn Jinja off.
   if (mayUseJinja) yield { format: 'jinja', settings: { parameters } };
   const builtIn = renderers.get(architecture) ?? [];
-  // The two formats of Nemotron may agree on plain chats, so the likelier one is tried first.
+  // Nemotron's formats agree on plain chats. Ollama knows Cascade 3 by its template, unless we name a format.
+  if (builtIn === NEMOTRON && !hasEfficientEffort)
+    yield { format: 'renderer', settings: { parameters } };
   for (const renderer of hasEfficientEffort ? builtIn.toReversed() : builtIn)
     yield { format: 'renderer', settings: { ...renderer, parameters } };
   if (delimiters)

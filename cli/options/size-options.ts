@@ -1,6 +1,6 @@
 /** Options for the target size of a mix, and the memory that a file must fit in. */
 
-import { type Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { GpuMemory, QuantizeRequest } from '../../proto/requests/requests.ts';
 import { parseSize } from '../../proto/sizes.ts';
 import { memorySize, wholeNumber } from './option-values.ts';
@@ -29,7 +29,25 @@ export function withSizeOptions(command: Command) {
       '--fits-ctx <tokens>',
       'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
+    )
+    .option('--target-size <size>', 'alias for --size, in steps of 1024, such as 4g', targetSize)
+    .addOption(
+      new Option('--target-bpw <bits>', 'like --size, in bits per weight')
+        .argParser(targetBits)
+        .conflicts('targetSize'),
     );
+}
+
+function targetSize(text: string): Sizes[number] {
+  const bytes = parseSize(text, 1024) ?? 0;
+  if (bytes > 0) return { bytes };
+  throw new InvalidArgumentError('Write it as 4g, 4.5GiB, 600m or bytes.');
+}
+
+function targetBits(text: string): Sizes[number] {
+  const bitsPerWeight = Number(text);
+  if (bitsPerWeight > 0 && bitsPerWeight <= 16) return { bitsPerWeight };
+  throw new InvalidArgumentError('Write a number above 0 and up to 16, such as 4.25.');
 }
 
 interface MemoryOptions {
@@ -50,10 +68,12 @@ export function listGpus({ vram = [], ...memory }: CardsOptions): GpuMemory[] {
 
 /** A single card without `--fits` is no size, since it may only describe the machine for a type. */
 export function sizesOf(
-  options: CardsOptions & { size: Sizes },
+  options: CardsOptions & { size: Sizes; targetSize?: Sizes[number]; targetBpw?: Sizes[number] },
   command: Pick<Command, 'error'>,
 ): Sizes | undefined {
-  const { size, fits, fitsCtx } = options;
+  const { fits, fitsCtx } = options;
+  const target = options.targetSize ?? options.targetBpw;
+  const size = target === undefined ? options.size : [...options.size, target];
   const gpus = listGpus(options);
   const [gpu] = gpus;
   if (gpus.length > 1) return [...size, ...gpus];

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { categoryOf } from '../../daemon/core/models/categories.ts';
 import { type Ftype, ftypes } from '../../daemon/core/recipe/ftypes.ts';
 import { requirementsOf } from '../../daemon/core/recipe/requirements.ts';
-import { compareGguf } from '../oracle/compare-gguf.ts';
+import { comparePadded } from '../oracle/compare-gguf.ts';
 import { type GgufFile, readGguf } from '../oracle/gguf-file.ts';
 import { type KeyOverride, openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
@@ -137,7 +137,7 @@ describe.skipIf(whyNoOracle() !== undefined)(
       const named = ['--name', model.name];
       await mustRunQuantd(['convert', source, '--type', model.dtype, '--out', converted, ...named]);
       const imatrix = drawImatrix(await readGguf(converted), kind);
-      // A path with a folder: with --compat it stands in the file as it was given.
+      // A path with a folder: with --compat its name stands in the file.
       const given = `./imatrix of ${kind}.${form}`;
       await writeFile(
         join(directory, given),
@@ -165,7 +165,7 @@ describe.skipIf(whyNoOracle() !== undefined)(
           overrides: [...overrides, ...toolKeys(imatrix, given)],
         });
         const ours = await readGguf(join(outputs, `${model.name}-${name}.gguf`));
-        const found = compareGguf({ ours, theirs: await readGguf(theirs) });
+        const found = comparePadded({ ours, theirs: await readGguf(theirs) });
         differences.push(...found.map((difference) => `${name}: ${difference}`));
       }
       return differences;
@@ -194,7 +194,7 @@ function drawImatrix({ tensors }: GgufFile, kind: Kind): Imatrix {
 /** What the tool adds around `llama_model_quantize`, by way of overrides. */
 function toolKeys({ entries, datasets, chunks }: Imatrix, given: string): KeyOverride[] {
   return [
-    { key: 'quantize.imatrix.file', type: 'str', value: given },
+    { key: 'quantize.imatrix.file', type: 'str', value: given.replace('./', '') },
     { key: 'quantize.imatrix.dataset', type: 'str', value: datasets[0] ?? '' },
     { key: 'quantize.imatrix.entries_count', type: 'int', value: entries.length },
     { key: 'quantize.imatrix.chunks_count', type: 'int', value: chunks },

@@ -110,13 +110,14 @@ describe('Ollama 0.30 to 0.33', () => {
   });
 
   test.each([
-    ['Nemotron 3', prefixed('3.5'), plain, false, 'nemotron-3-nano'],
+    ['Nemotron 3 or Cascade 3, by its own choice,', prefixed('3.5'), plain, false, undefined],
     ['Nemotron 3.5', prefixed('3.5'), prefixed('3.5'), false, 'nemotron-3.5-nano'],
     ['Nemotron 3.5, if both formats fit,', plain, plain, true, 'nemotron-3.5-nano'],
   ])('gives %s its own format', async (_, newer, template, hasEfficientEffort, renderer) => {
     mock.reset({ forced: { 'nemotron-3-nano': plain, 'nemotron-3.5-nano': newer } });
     await add(await open(), template, { architecture: 'nemotron_h_moe', hasEfficientEffort });
-    expect(mock.models.get('m')).toMatchObject({ renderer, parser: renderer });
+    const made = mock.models.get('m');
+    expect([made?.renderer, made?.parser]).toEqual([renderer, renderer]);
   });
 
   test('names a type that it cannot read', async () => {

@@ -26,6 +26,17 @@ export function compareGguf({ ours, theirs }: Sides): string[] {
   return differences.slice(0, DIFFERENCES_MAX);
 }
 
+/** The same for a file of `--compat` and one of a llama.cpp before v1.2.0, which pads no shape to four dimensions. */
+export function comparePadded({ ours, theirs }: Sides): string[] {
+  const tensors = theirs.tensors.map((tensor) => ({
+    ...tensor,
+    shape: [...tensor.shape, 1, 1, 1].slice(0, 4),
+  }));
+  const sides = { ours, theirs: { ...theirs, tensors } };
+  const differences = [...compareMetadata(sides), ...compareOrder(sides), ...compareTensors(sides)];
+  return differences.slice(0, DIFFERENCES_MAX);
+}
+
 function compareMetadata({ ours, theirs }: Sides): string[] {
   const differences: string[] = [];
   const left = new Map(ours.metadata.map((entry) => [entry.key, entry]));

@@ -11,7 +11,7 @@ import { drawEntry, imatrixGguf, meansOf } from '../imatrix/write-imatrix.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { sampleCases, sampleEvery } from '../support/soak.ts';
-import { compareGguf } from './compare-gguf.ts';
+import { compareGguf, comparePadded } from './compare-gguf.ts';
 import { readGguf } from './gguf-file.ts';
 import { openOracle, type QuantizeOptions, whyNoOracle } from './llama.ts';
 import { type MadeModel, madeModels, writeMadeGguf, writeMadeParts } from './made-gguf.ts';
@@ -68,7 +68,7 @@ describe.skipIf(whyNoOracle() !== undefined)(
         await oracle.quantize({ input, output: theirs, ftype: id, ...options });
         const suffixes = options.keepSplit === true ? partSuffixes(input) : [''];
         for (const suffix of suffixes) {
-          const found = compareGguf({
+          const found = (args.includes('--compat') ? comparePadded : compareGguf)({
             ours: await readGguf(join(out, `ours-${name}${suffix || '.gguf'}`)),
             theirs: await readGguf(`${theirs}${suffix}`),
           });
@@ -250,7 +250,7 @@ describe.skipIf(whyNoOracle() !== undefined)(
             weights: meansOf(sums, counts),
           })),
           overrides: [
-            { key: 'quantize.imatrix.file', type: 'str', value: given },
+            { key: 'quantize.imatrix.file', type: 'str', value: basename(given) },
             { key: 'quantize.imatrix.entries_count', type: 'int', value: entries.length },
             { key: 'quantize.imatrix.chunks_count', type: 'int', value: 7 },
           ],

@@ -15,6 +15,7 @@ import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import type { Values } from './edited.ts';
 import { published } from './families.ts';
 
+const NO_SPACES = 'tokenizer.ggml.add_space_prefix=bool:false';
 const CONVERSATION = [
   { role: 'user', content: 'What is  12345 times 6.78, or   2024 minus 17?' },
   { role: 'assistant', content: 'It is 83,699.1, and 2007.' },
@@ -85,6 +86,9 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     }
     const out = join(scratch.path, `${name}.gguf`);
     await mustRunQuantd(['convert', join(published, name), '--type', 'BF16', '--out', out]);
+    // Our llama.cpp is older than v1.1.0, so it ignores the key that puts a space only at the very start.
+    if (JSON.stringify(readJson(name, 'tokenizer.json')['pre_tokenizer'])?.includes('"first"'))
+      await mustRunQuantd(['retouch', out, '--in-place', '--set', NO_SPACES]);
     for (const { text, ids } of tokenize(name))
       expect(await oracle.tokenize(out, [text], { addBos: false })).toEqual([ids]);
 

@@ -148,8 +148,6 @@ test('stacked experts convert to the same tensors as separate ones', async () =>
   expect(differences(await listGguf(out), JSON.parse(text) as Listing)).toEqual([]);
 });
 
-const SPACE_PREFIX = 'tokenizer.ggml.add_space_prefix';
-
 /** Of Gemma; each begins with bos, and one that has it already gets no second one. */
 interface GemmaTexts {
   readonly texts: readonly {
@@ -182,9 +180,6 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
       const out = join(scratch.path, `${name}-F32.gguf`);
       const args = ['convert', join(published, name), '--type', 'F32', '--out', out];
       await mustRunQuantd(args);
-      // These ids are for raw prompts with a space in front, which quantd gives up for chats (chats.test.ts).
-      if (models.find((model) => model.name === name)?.hasPieceModel)
-        await mustRunQuantd(['retouch', out, '--in-place', '--set', `${SPACE_PREFIX}=bool:true`]);
       const golden = await goldenOf(name);
       expect(golden.length).toBeGreaterThan(2);
       // llama.cpp has a coarser GELU than these checkpoints.

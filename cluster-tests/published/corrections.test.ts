@@ -57,11 +57,10 @@ test.each([
   await expectKey(model, 'general.sampling.penalty_repeat', written);
 });
 
-test('Mistral keeps the space before a prompt only if it has no chat template', async () => {
+test('Mistral leaves the space before a prompt to the scheme, which llama.cpp obeys', async () => {
   const model = await openPublished('mistral');
-  await expectKey(model, 'tokenizer.ggml.add_space_prefix', false);
-  model.files.delete('chat_template.jinja');
   await expectKey(model, 'tokenizer.ggml.add_space_prefix', undefined);
+  await expectKey(model, 'tokenizer.ggml.metaspace.prepend_scheme', 'first');
 });
 
 test('an empty template file does not hide the template of tokenizer_config.json', async () => {

@@ -34,7 +34,7 @@ export interface PublishedModel {
 }
 
 const addsBos = (value: boolean) => ({ 'tokenizer.ggml.add_bos_token': { type: 'bool', value } });
-const withoutPrefix = { 'tokenizer.ggml.add_space_prefix': { type: 'bool', value: false } };
+
 const gpt2 = { 'tokenizer.ggml.pre': { type: 'str', value: 'gpt-2' } };
 const endsAtDeveloper = { 'tokenizer.ggml.eot_token_id': { type: 'u32', value: 358 } };
 const tekken = { 'tokenizer.ggml.pre': { type: 'str', value: 'tekken' } };
@@ -73,9 +73,9 @@ export const models: readonly PublishedModel[] = [
   { name: 'qwen35', listing: 'official-apart.json' },
   { name: 'qwen35-moe' },
   { name: 'gpt-oss', hasTemplateFile: true },
-  { name: 'mistral', hasPieceModel: true, ownKeys: withoutPrefix },
+  { name: 'mistral', hasPieceModel: true },
   { name: 'ministral3', isNew: true },
-  { name: 'mixtral', isAsPublished: true, hasPieceModel: true, ownKeys: withoutPrefix },
+  { name: 'mixtral', isAsPublished: true, hasPieceModel: true },
   { name: 'granite', isAsPublished: true, ownKeys: gpt2 },
   { name: 'granite-moe', isAsPublished: true, ownKeys: gpt2 },
   { name: 'gemma3', isAsPublished: true },

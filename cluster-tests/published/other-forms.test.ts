@@ -245,6 +245,11 @@ test('intact files that quantd cannot run are not reported as damaged', async ()
   bytes.writeUInt32LE(144, bytes.indexOf(name) + name.length + 20);
   await writeFile(at('ik.gguf'), bytes);
   expect(await refusal('inspect', at('ik.gguf'))).toMatch(/QD-3116.*ik_llama\.cpp/);
+  bytes.writeUInt32LE(143, bytes.indexOf(name) + name.length + 20);
+  await writeFile(at('ternary.gguf'), bytes);
+  expect(await refusal('inspect', at('ternary.gguf'))).toMatch(
+    /QD-3116.*llama\.cpp's block type PTQ1_0/,
+  );
 });
 
 test('errors quote the imatrix path as typed, and explain the limits of a quantized source', async () => {

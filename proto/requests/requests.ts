@@ -159,9 +159,10 @@ export const gpuMemory = z.strictObject({
 });
 export type GpuMemory = z.infer<typeof gpuMemory>;
 export type MemoryLimit = z.infer<typeof singleMemory> | GpuMemory;
-/** A file size in bytes; the size of an ftype's file; or the memory that runs it. */
+/** A file size in bytes or bits per weight; the size of an ftype's file; or the memory that runs it. */
 const mixSize = z.union([
   mix.extend({ bytes: byteCount }),
+  mix.extend({ bitsPerWeight: z.number().positive().max(16) }),
   mix.extend({ type: text }),
   mix.extend(singleMemory.shape),
   mix.extend(gpuMemory.shape),

@@ -47,12 +47,19 @@ export function vocabularyOf(model: Keyed): Vocabulary {
     tokens,
     merges: hasScores ? [] : read.texts('tokenizer.ggml.merges'),
     scores: hasScores ? read.numbers('tokenizer.ggml.scores', 'f32', tokens.length) : [],
-    addsSpace: hasScores && (read.flag('tokenizer.ggml.add_space_prefix') ?? true),
+    addsSpace: hasScores && addsSpace(read),
     specials: stripsBlanks(read) ? specials.map(stripping) : specials,
     bos: addsBos ? read.id('bos', tokens.length) : undefined,
     chatTemplate: read.text('tokenizer.chat_template'),
     namedTexts: namedTexts(tokens, read),
   };
+}
+
+/** With the scheme `first`, only the very start gets a space, and a chat has its BOS there. */
+function addsSpace(read: Keys): boolean {
+  const isFirst = read.text('tokenizer.ggml.metaspace.prepend_scheme') === 'first';
+  if (isFirst && read.text('tokenizer.chat_template') !== undefined) return false;
+  return read.flag('tokenizer.ggml.add_space_prefix') ?? true;
 }
 
 /** The same for a vocabulary of any kind. @throws FaultError QD-8411 if it has no tokens */

@@ -41,6 +41,8 @@ export interface LayoutTensor {
   readonly name: string;
   /** Elements per dimension, fastest first: [columns, rows, experts]. */
   readonly shape: readonly number[];
+  /** Set if the header has more dimensions than `shape`, all of them 1. */
+  readonly dimensions?: number;
   readonly type: BlockTypeName;
 }
 
@@ -135,8 +137,8 @@ function tensorInfoBytes(tensors: readonly LayoutTensor[]): number {
   }
   const seen = new Set<string>();
   let bytes = 0;
-  for (const { name, shape } of tensors) {
-    bytes += 8 + checkName(name, seen) + 4 + 8 * shape.length + 4 + 8;
+  for (const { name, shape, dimensions = shape.length } of tensors) {
+    bytes += 8 + checkName(name, seen) + 4 + 8 * dimensions + 4 + 8;
   }
   return bytes;
 }
@@ -160,7 +162,7 @@ function place(
   alignment: number,
 ): { placed: PlacedTensor[]; fileBytes: number } {
   let offset = dataStart;
-  const placed = tensors.map(({ name, shape, type }): PlacedTensor => {
+  const placed = tensors.map(({ name, shape, dimensions, type }): PlacedTensor => {
     const size = tensorSize(shape, type);
     if (!size.ok) throw new FaultError(ggufFaults.unwritableShape, { tensor: name, why: size.why });
     const here = offset;
@@ -171,15 +173,23 @@ function place(
         why: 'the file is too large',
       });
     }
-    return { name, shape, type, offset: here, bytes: size.bytes };
+    return {
+      name,
+      shape,
+      ...(dimensions && { dimensions }),
+      type,
+      offset: here,
+      bytes: size.bytes,
+    };
   });
   return { placed, fileBytes: offset };
 }
 
 function writeTensorInfo(writer: ByteWriter, tensor: PlacedTensor, dataStart: number): void {
   writeString(writer, tensor.name);
-  writeU32(writer, tensor.shape.length);
-  for (const elements of tensor.shape) writeSize(writer, elements);
+  const { shape, dimensions = shape.length } = tensor;
+  writeU32(writer, dimensions);
+  for (let at = 0; at < dimensions; at++) writeSize(writer, shape[at] ?? 1);
   writeU32(writer, blockTypes[tensor.type].id);
   // In the file, offsets count from the start of the data.
   writeSize(writer, tensor.offset - dataStart);

@@ -10,6 +10,7 @@ import { HeaderCursor, PrefixEnds } from './header-cursor.ts';
 import { layoutGguf } from './layout.ts';
 import { ARRAY_ELEMENTS_MAX, HEADER_BYTES_MAX, KEYS_MAX, TENSORS_MAX } from './limits.ts';
 import { type GgufFile, parseGguf } from './reader.ts';
+import { withoutLastOnes } from './tensor-size.ts';
 
 function parseWhole(bytes: Uint8Array): GgufFile {
   const result = parseGguf('test.gguf', bytes.length, bytes);
@@ -47,7 +48,11 @@ test('reads back any file that the layout writes', async () => {
       const layout = layoutGguf(request);
       const gguf = parseWhole(fileOf(layout));
       expect(listed(gguf.metadata)).toEqual(request.metadata);
-      expect(gguf.tensors).toEqual(layout.tensors);
+      const trimmed = layout.tensors.map((tensor) => ({
+        ...tensor,
+        shape: withoutLastOnes(tensor.shape),
+      }));
+      expect(gguf.tensors).toMatchObject(trimmed);
       expect(gguf.dataStart).toBe(layout.dataStart);
       expect(gguf.alignment).toBe(request.alignment);
       expect(gguf.notices).toEqual([]);

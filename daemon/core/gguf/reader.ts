@@ -34,7 +34,7 @@ import {
 import type { KeyValue, MetadataValue } from './metadata.ts';
 import { fail, readMetadata, readName } from './read-metadata.ts';
 import { byKey, readSplit, type SplitPart } from './split.ts';
-import { tensorSize } from './tensor-size.ts';
+import { tensorSize, withoutLastOnes } from './tensor-size.ts';
 
 export interface GgufFile {
   readonly version: 2 | 3;
@@ -226,7 +226,10 @@ function readTensorInfo(
   alignment: number,
 ): PlacedTensor {
   const name = readTensorName(cursor, seen);
-  const shape = readShape(cursor, name);
+  const written = readShape(cursor, name);
+  // llama.cpp pads every shape to four dimensions since v1.2.0, and drops such 1s before that.
+  const shape = withoutLastOnes(written);
+  const padding = shape.length < written.length && { dimensions: written.length };
   const type = readBlockType(cursor, name);
   const size = tensorSize(shape, type);
   const byte = cursor.at;
@@ -241,7 +244,7 @@ function readTensorInfo(
     const why = `${size.bytes} bytes at ${expected} of the data, the file has ${cursor.fileBytes}`;
     fail(cursor, ggufFaults.outsideFile, { tensor: name, byte, why });
   }
-  return { name, shape, type, offset: expected, bytes: size.bytes };
+  return { name, shape, ...padding, type, offset: expected, bytes: size.bytes };
 }
 
 function offsetComplaint(offset: bigint, expected: bigint, alignment: bigint): string {
@@ -288,7 +291,16 @@ function readBlockType(cursor: HeaderCursor, tensor: string): BlockTypeName {
   return type;
 }
 
+const PTQ1_0 = 143;
+
 function unknownTypeFault(id: number): FaultKind {
+  if (id === PTQ1_0) {
+    return {
+      ...ggufFaults.unknownBlockType,
+      what: "a tensor has llama.cpp's block type PTQ1_0, which quantd cannot read",
+      hint: "use the model's checkpoint, or a GGUF of another type",
+    };
+  }
   // ik_llama.cpp numbers its own types from 133, and those with interleaved rows from 202.
   const isOfIk = (id >= 133 && id <= 158) || (id >= 202 && id <= 399);
   if (!isOfIk) return ggufFaults.unknownBlockType;

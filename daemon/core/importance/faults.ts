@@ -129,7 +129,7 @@ export const importanceFaults = {
     code: 'QD-4320',
     exit: usage,
     what: 'the path of the importance matrix would be cut inside a character',
-    hint: 'llama-quantize keeps 127 bytes of it: give a shorter path, or leave --compat out',
+    hint: 'llama-quantize keeps 127 bytes of it: use a shorter name, or leave --compat out',
     remedies: [remedies.options],
   },
   sumRefused: {

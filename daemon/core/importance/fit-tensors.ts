@@ -36,17 +36,17 @@ export function servedBy<Entry extends { readonly name: string }>(
 ): { readonly name: string; readonly entry: Entry }[] {
   const names = new Set(entries.map(({ name }) => name));
   const own = new Set(tensors.map((tensor) => tensor.originalName ?? tensor.name));
-  const served = new Map<string, string[]>();
+  const serving = new Map<string, string[]>();
   for (const { name, originalName = name, aliases = [] } of tensors) {
-    if (names.has(originalName)) continue;
     for (const alias of aliases) {
       // In the layer that the tensor had before others were pruned.
       const entry = alias.replace(/\d+/, String(layerOf(originalName)));
-      if (!own.has(entry)) served.set(entry, [...(served.get(entry) ?? []), originalName]);
+      const served = names.has(originalName) ? [] : [originalName];
+      if (!own.has(entry)) serving.set(entry, [...(serving.get(entry) ?? []), ...served]);
     }
   }
   return entries.flatMap((entry) =>
-    (served.get(entry.name) ?? [entry.name]).map((name) => ({ name, entry })),
+    (serving.get(entry.name) ?? [entry.name]).map((name) => ({ name, entry })),
   );
 }
 

@@ -12,7 +12,7 @@ import type { Importance } from './importance.ts';
 import { baseNameOf } from './importance-matrix.ts';
 
 /**
- * `llama-quantize`: the header too is what that tool writes. `none`: it contains no local path, so that the
+ * `llama-quantize`: the header too is what that tool writes since v1.2.0. `none`: it contains no local path, so that the
  * same inputs give the same bytes wherever they are.
  */
 export type Compat = 'none' | 'llama-quantize';
@@ -35,7 +35,7 @@ export function importanceKeys(
   { file, given, dataset, entries, chunks }: Importance,
   compat: Compat,
 ): KeyValue[] {
-  const path = compat === 'llama-quantize' ? given : file;
+  const path = compat === 'llama-quantize' ? baseNameOf(given) : file;
   const name = (text: string): string => (compat === 'llama-quantize' ? text : baseNameOf(text));
   const text = (key: string, whole: string): KeyValue => {
     const value = cut(whole);

@@ -255,14 +255,17 @@ describe('the imatrix keys of an output', () => {
       value.value,
     ]);
 
-  test('omit the folder, except in llama-quantize compatibility mode', () => {
+  test('omit the folder, and have the given name only in llama-quantize compatibility mode', () => {
     const rest = [
       ['dataset', 'text'],
       ['entries_count', 5],
       ['chunks_count', 7],
     ];
     expect(values({}, 'none')).toEqual([['file', 'imatrix.gguf'], ...rest]);
-    expect(values({}, 'llama-quantize')).toEqual([['file', 'some/imatrix.gguf'], ...rest]);
+    expect(values({ given: 'some/mine.gguf' }, 'llama-quantize')).toEqual([
+      ['file', 'mine.gguf'],
+      ...rest,
+    ]);
     expect(values({ dataset: undefined, chunks: 0 }, 'none')).toEqual([
       ['file', 'imatrix.gguf'],
       ['entries_count', 5],

@@ -128,6 +128,18 @@ interface Ordinary {
   readonly types: ReadonlyMap<string, BlockTypeName>;
 }
 
+/** Bits per weight count the tensors alone, so the header is added. */
+function fileBytesOf(
+  size: { bytes: number } | { bitsPerWeight: number },
+  { model, plan }: Mixing,
+): number {
+  if ('bytes' in size) return size.bytes;
+  const weights = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);
+  const files = plan({ name: 'Q8_0', ftype: parseFtype('Q8_0'), options: defaultOptions });
+  const headerBytes = files.reduce((sum, { layout }) => sum + layout.dataStart, 0);
+  return headerBytes + Math.floor((weights * size.bitsPerWeight) / 8);
+}
+
 function ordinaryOf(name: string, { plan }: Mixing, steps?: Steps): Ordinary {
   const ftype = parseFtype(name);
   const files = plan({ name: ftype.name, ftype, options: defaultOptions, ...steps });
@@ -196,7 +208,8 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
   }
   // Steps add keys to the header, which must not cost a file with kept types one of them.
   const steps = { refine: size.refine, scale: keepsTypes(size) && !size.unscaled };
-  const asked = 'type' in size ? ordinaryOf(size.type, mixing, steps).bytes : size.bytes;
+  const asked =
+    'type' in size ? ordinaryOf(size.type, mixing, steps).bytes : fileBytesOf(size, mixing);
   const below = bySize.find(({ bytes }) => bytes <= asked);
   if (below === undefined) {
     const isBare = 'bytes' in size && asked < BARE_NUMBER_MAX;

@@ -5,6 +5,7 @@
  */
 
 import { detail, type Notice } from '../../../proto/events/notices.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { checkSizes, type Importance } from '../importance/importance.ts';
 import { type RecipeTensor, type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
@@ -13,6 +14,8 @@ import {
   leavePackedExperts,
   type Requantizing,
 } from '../models/from-gguf/gguf-source.ts';
+import { scaleName } from '../models/gguf-forms.ts';
+import { recipeFaults } from '../recipe/faults.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import {
   checkImportance,
@@ -42,6 +45,18 @@ interface OutputTypes {
   readonly notices: readonly Notice[];
 }
 
+/** llama.cpp loads an NVFP4 matrix only with its tensor NAME.scale, which quantd takes over but never makes. */
+function checkScales(
+  assignments: readonly TypeAssignment[],
+  tensors: readonly RecipeTensor[],
+): void {
+  const names = new Set(tensors.map(({ name }) => name));
+  const tensor = tensors.find(
+    ({ name }, at) => assignments[at]?.type === 'NVFP4' && !names.has(scaleName(name)),
+  )?.name;
+  if (tensor !== undefined) throw new FaultError(recipeFaults.scaleMissing, { tensor });
+}
+
 /** @throws FaultError if a type cannot be made, or a rule cannot be applied */
 export function chooseOutputTypes(output: RecipeOutput, inputs: TypeInputs): OutputTypes {
   const { name, ftype, options, weighsEmbeddings } = output;
@@ -58,6 +73,7 @@ export function chooseOutputTypes(output: RecipeOutput, inputs: TypeInputs): Out
   const safe = withSafeTypes(name, unmeasured.assignments, tensors, inputs);
   const changes = checkSources(safe.assignments, tensors, inputs.requantizing);
   checkMakeable(changes, tensors, ftype);
+  checkScales(safe.assignments, tensors);
   if (importance !== undefined) checkSizes(importance, tensors, changes);
   const missing = missingImportance(changes, tensors, ftype, measured);
   if (!inputs.dryRun) checkImportance(changes, tensors, ftype, measured);

@@ -10,7 +10,8 @@ import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { alignmentOf } from '../gguf/copy-plan.ts';
 import { cutTensors, type PartLimit } from '../gguf/cut-parts.ts';
-import { layoutGguf, mergeMetadata, quantizedOrder } from '../gguf/layout.ts';
+import { type LayoutTensor, layoutGguf, mergeMetadata, quantizedOrder } from '../gguf/layout.ts';
+import { DIMENSIONS_MAX } from '../gguf/limits.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { keepPhi3Mark } from '../gguf/phi3-mark.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
@@ -95,6 +96,7 @@ export function planOutputs(
   const modelKeys = [...model.general, ...model.parameters, ...model.vocabulary];
   const overrides = keepPhi3Mark(modelKeys, fitOverrides(options.overrides, modelKeys));
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
+  const padding = options.compat === 'llama-quantize' ? { dimensions: DIMENSIONS_MAX } : {};
   return outputs.flatMap((output) => {
     const { name, ftype } = output;
     const { assignments, tied, notices } = chooseOutputTypes(output, inputs);
@@ -110,7 +112,14 @@ export function planOutputs(
     );
     const stem = options.stem ?? `${modelName}-${name}`;
     const planOf = (shard: Shard): OutputPlan => ({
-      ...outputPlan(shard.file, ftype, shard.tensors, shard.pick(assignments), shard.metadata),
+      ...outputPlan(
+        shard.file,
+        ftype,
+        shard.tensors,
+        shard.pick(assignments),
+        shard.metadata,
+        padding,
+      ),
       name,
       notices,
       isRefined: output.refine,
@@ -325,12 +334,13 @@ function outputPlan(
   tensors: readonly ModelTensor[],
   assignments: readonly TypeAssignment[],
   metadata: readonly KeyValue[],
+  padding: Pick<LayoutTensor, 'dimensions'> = {},
 ): OutputPlan {
   const types = new Map<string, BlockTypeName>();
   const placed = tensors.map(({ name, shape, writtenShape = shape }, index) => {
     const type = assignments[index]?.type ?? ftype.type;
     types.set(name, type);
-    return { name, shape: writtenShape, type };
+    return { name, shape: writtenShape, ...padding, type };
   });
   return {
     file,

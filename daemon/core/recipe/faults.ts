@@ -81,6 +81,12 @@ export const recipeFaults = {
     hint: 'choose another ftype, or give the tensor another type with --tensor-type',
     remedies: [remedies.quickFile],
   },
+  scaleMissing: {
+    code: 'QD-4114',
+    exit: exitCodes.usage,
+    what: 'llama.cpp loads an NVFP4 matrix only with a scale tensor, and the source has none',
+    hint: 'give the tensor another type of 4 bits, such as IQ4_NL or MXFP4',
+  },
   noMatch: {
     code: 'QD-4113',
     exit: exitCodes.usage,

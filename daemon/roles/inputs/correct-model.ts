@@ -16,7 +16,6 @@ import { isEncoderOnly } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { generatesText, type Known } from '../../core/models/metadata/model-task.ts';
 import { withPhi3Name } from '../../core/models/metadata/phi3-name.ts';
-import { correctSpacePrefix } from '../../core/models/vocabulary/space-prefix.ts';
 import { correctEmbedder } from './correct-embedder.ts';
 import type { CalibrationPorts } from './open-calibration.ts';
 
@@ -62,7 +61,7 @@ function correctChat(model: Model, checkpoint: Checkpoint, ports: TemplatePorts)
     chatTemplate === undefined ? undefined : (messages) => open(chatTemplate).render(messages);
   const ended = correctEndTokens(model, checkpoint, render);
   return {
-    model: render === undefined ? ended.model : correctSpacePrefix(ended.model),
+    model: ended.model,
     notices: [
       ...findBrokenTemplates(model.vocabulary, open),
       ...checkTokenRows(checkpoint, render),

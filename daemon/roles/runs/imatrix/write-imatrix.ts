@@ -13,6 +13,7 @@ import {
   type ImportanceMatrix,
   type MatrixEntry,
 } from '../../../core/importance/importance-matrix.ts';
+import { isJoined, withJoinedEntries } from '../../../core/importance/joined-entries.ts';
 import { mergeMatrices } from '../../../core/importance/merge-files.ts';
 import { outputTensor } from '../../../core/models/categories.ts';
 import type { OutputDirectory, RunningDigest } from '../../../ports/index.ts';
@@ -40,17 +41,18 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 
 /**
  * Leaves the file unchanged if it already has the same matrix. Replaces one of quantd's own that differs only in the
- * names of the texts, in having an entry for the output matrix, or in lacking the signed sums.
+ * names of the texts, in having entries for the output matrix or joined tensors, or in lacking the signed sums.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name and conflicts are refused
  */
 export async function writeImatrix(
-  matrix: ImportanceMatrix,
+  given: ImportanceMatrix,
   place: ImatrixPlace,
   ports: WritePorts,
   measuredAt?: Date,
 ): Promise<EventOf<'imatrix'>> {
   const { directory: outDir, format } = place;
+  const matrix = { ...given, entries: withJoinedEntries(given.entries) };
   const pieces = imatrixPieces(matrix, format);
   const { bytes, sha256 } = digestOf(pieces, ports.startDigest());
   const directory = await ports.openOutputs(outDir);
@@ -157,9 +159,11 @@ async function asThere(
   try {
     const { datasets, entries: all } = mergeMatrices([await readMatrix(openFile, at)]);
     const isOutput = ({ name }: MatrixEntry): boolean => name === outputTensor;
-    const others = matrix.entries.filter((entry) => !isOutput(entry));
-    const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
-    const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
+    const hasJoined = all.some(({ name }) => isJoined(name));
+    const own = matrix.entries.filter(({ name }) => hasJoined || !isJoined(name));
+    const others = own.filter((entry) => !isOutput(entry));
+    const isInBoth = all.some(isOutput) && others.length < own.length;
+    const entries = isInBoth ? own : [...others, ...all.filter(isOutput)];
     if (hasSigned({ entries: all })) return { ...matrix, datasets, entries };
     return { ...matrix, datasets, entries: entries.map(({ signed, ...entry }) => entry) };
   } catch (error) {
