@@ -28,18 +28,13 @@ export const defects = {
   guessedReranker: {
     code: 'QD-2904',
     exit: exitCodes.input,
-    what: 'only its name suggests that the model is a reranker, and as a reranker it cannot generate text',
-    hint: 'for a chat model, give it another name with --name; for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md',
-    remedies: [
-      step(
-        'for a chat model, rename its folder; for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md',
-      ),
-    ],
+    what: 'only a name or a tag suggests that the model is a reranker, and as a reranker it cannot generate text',
+    hint: 'write "pipeline_tag: text-generation" for a chat model, or "pipeline_tag: text-ranking" for a reranker, into the metadata of its README.md',
   },
   brokenTemplate: {
     code: 'QD-2905',
     exit: exitCodes.input,
-    what: 'the chat template cannot be parsed, so llama.cpp may not load the file',
+    what: 'the chat template cannot be parsed or run, so llama.cpp may not load the file',
     hint: "correct the template, or use the base model's",
   },
   endlessAnswers: {
@@ -78,6 +73,31 @@ export const defects = {
     exit: exitCodes.input,
     what: "some activations are too large for their tensor's type, so llama.cpp may compute NaN",
     hint: 'quantize the checkpoint again with this version, which gives those tensors a larger type',
+  },
+  wrongPrompts: {
+    code: 'QD-2912',
+    exit: exitCodes.input,
+    what: 'the chat template does not turn a conversation into a usable prompt',
+    hint: "correct the template, or use the base model's",
+  },
+  missingTemplate: {
+    code: 'QD-2913',
+    exit: exitCodes.input,
+    what: 'the chat model has no chat template, so llama.cpp would chat in another format',
+    hint: "give one with --chat-template FILE, or put a chat_template.jinja into the checkpoint's folder",
+    remedies: [step("put a chat_template.jinja into the checkpoint's folder")],
+  },
+  unknownRule: {
+    code: 'QD-2914',
+    exit: exitCodes.input,
+    what: 'a metadata key names an unknown rule, so llama.cpp may not load the file',
+    hint: 'correct the name, unless a newer llama.cpp has it',
+  },
+  otherVectors: {
+    code: 'QD-2915',
+    exit: exitCodes.input,
+    what: 'llama.cpp would give other vectors or scores than the original model',
+    hint: 'use sentence-transformers, unless your program makes up for the difference',
   },
   unappliedAdapter: {
     code: 'QD-2950',

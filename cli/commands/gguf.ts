@@ -102,7 +102,10 @@ function editMetadataCommand(program: Command) {
     .option('--remove <key>', 'remove a key (repeatable)', collect, [])
     .option('--name <text>', 'set general.name')
     .option('--chat-template <file>', 'set tokenizer.chat_template to the contents of this file')
-    .option('--force', 'allow changing keys that describe the tensors, and the types of keys')
+    .option(
+      '--force',
+      'also set keys that describe the tensors or do not fit the model, and change types',
+    )
     .addOption(allowOption())
     .addOption(new Option('-o, --out <file>', 'output file').conflicts('inPlace'))
     .option('--in-place', 'replace the input file once the new one is complete')

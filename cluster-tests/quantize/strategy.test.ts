@@ -82,7 +82,7 @@ async function resolve(fields: object) {
     skipsWeights: true,
     clock: { now: () => 0 },
     parseYaml: async () => ({}),
-    openTemplate: () => ({ render: () => '' }),
+    openTemplate: () => ({ render: () => '', whyLlamaRefuses: () => undefined }),
   };
   // Selecting the outputs of a new folder uses no other port.
   const session = { request, source, ports, drain, report: () => undefined } as unknown as Session;

@@ -61,7 +61,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     finished: files.openCache(true),
     store: fragments.openFor(process),
 
-    openTemplate: () => ({ render: () => '' }),
+    openTemplate: () => ({ render: () => '', whyLlamaRefuses: () => undefined }),
     openTokenizer: unsupported,
     openForward: unsupported,
     readTable: unsupported,

@@ -226,6 +226,8 @@ export const quantizeRequest = z.strictObject({
   excludeWeights: z.array(text).max(OPTIONS_MAX).default([]),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   overrideKv: z.array(text).max(OPTIONS_MAX).default([]),
+  /** Those that a lockfile has already, which are not refused; the daemon sets them. */
+  lockedKv: z.array(text).max(OPTIONS_MAX).optional(),
   /** The text of a template that replaces the source's. */
   chatTemplate: chatTemplate.optional(),
   /** The publisher's name. */

@@ -9,9 +9,13 @@
 
 import { createContext, Script } from 'node:vm';
 import { Environment, type Interpreter, parse, tokenize } from '@huggingface/jinja';
+import { describeInvisible } from '../../../proto/encoding/invisible.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
-import { PythonInterpreter, ToolsInterpreter } from './python-jinja.ts';
+import { MissingBuiltin } from './jinja-builtins.ts';
+import { rewriteSyntax, type Token } from './jinja-syntax.ts';
+import { whyLlamaRefuses } from './llama-syntax.ts';
+import { BasicInterpreter, FullInterpreter } from './python-jinja.ts';
 import { FIXED_TIME, localTime, strftime } from './strftime.ts';
 import { textFaults } from './text-faults.ts';
 
@@ -35,19 +39,18 @@ const clockAt = (time: Date) => ({ strftime_now: (format: unknown) => strftime(f
 
 /** @throws FaultError QD-8432 if the text is not a template */
 export function openChatTemplate(template: string, options: ChatTemplateOptions): ChatTemplate {
-  const compile = (text: string) =>
-    bounded(
-      () => parse(tokenize(text, { lstrip_blocks: true, trim_blocks: true })),
-      textFaults.badTemplate,
-    );
   const verbatim = compile(template);
   // Python's Jinja reads every line break as LF, so a template saved on Windows gives the same text.
   const normalized = template.includes('\r') ? compile(template.replace(/\r\n?/g, '\n')) : verbatim;
   const clock = options.hasClock ? clockAt(localTime()) : {};
   return {
+    whyLlamaRefuses: () => bounded(() => whyLlamaRefuses(template), textFaults.badTemplate),
     render(messages, given, dialect = 'full') {
-      const [Evaluator, program]: [typeof Interpreter, typeof verbatim] =
-        dialect === 'full' ? [ToolsInterpreter, normalized] : [PythonInterpreter, verbatim];
+      // No matrix depends on how the basic dialect would render a template that it cannot parse.
+      const [Evaluator, { program }]: [typeof Interpreter, typeof verbatim] =
+        dialect === 'full' || verbatim.isRewritten
+          ? [FullInterpreter, normalized]
+          : [BasicInterpreter, verbatim];
       const run = (functions: object): { readonly value: unknown } => {
         const variables = { ...given, ...options.namedTexts, ...functions, messages };
         return new Evaluator(environment(variables)).run(program);
@@ -70,6 +73,21 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
       return Buffer.from(value).toString();
     },
   };
+}
+
+function compile(text: string) {
+  return bounded(() => {
+    const written: Token[] = tokenize(text, { lstrip_blocks: true, trim_blocks: true });
+    const tokens = rewriteSyntax(written);
+    const isRewritten = tokens.some((token, at) => token !== written[at]);
+    try {
+      return { program: parse(tokens), isRewritten };
+    } catch (cause) {
+      // The parser reads past its last token.
+      if (cause instanceof TypeError) throw new Error('it ends inside a block or tag', { cause });
+      throw cause;
+    }
+  }, textFaults.badTemplate);
 }
 
 /** The variables and functions that a template may use. */
@@ -120,6 +138,10 @@ function bounded<Result>(
     const said = String(message ?? cause);
     if (code === 'ERR_SCRIPT_EXECUTION_TIMEOUT')
       throw new FaultError(textFaults.templateTooSlow, { why: said }, { cause });
-    throw new FaultError(refusal, { why: said.slice(0, ERROR_CHARACTERS_MAX) }, { cause });
+    const why = said
+      .slice(0, ERROR_CHARACTERS_MAX)
+      .replace(/(?<=^Unexpected character: )\p{Cf}$/u, describeInvisible);
+    const hint = cause instanceof MissingBuiltin ? textFaults.badTemplate.hint : undefined;
+    throw new FaultError(refusal, { why, ...(hint && { hint }) }, { cause });
   }
 }

@@ -6,10 +6,15 @@
 
 import { parse, TomlError } from 'smol-toml';
 import { decodeText, encodingHint } from '../../../proto/encoding/decode-text.ts';
+import { describeInvisible, findInvisible } from '../../../proto/encoding/invisible.ts';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 
 // A recipe has four levels; the brackets of a hostile one must not fill the stack.
 const DEPTH_MAX = 16;
+
+// Strings and comments may contain any character.
+const QUOTED = /"(?:[^"\\]|\\.)*"?|'[^']*'?|#.*/g;
+const blank = (text: string): string => ' '.repeat(text.length);
 
 interface ParsedToml {
   readonly text: string;
@@ -33,6 +38,12 @@ export function parseToml(bytes: Uint8Array, file: string): ParsedToml {
     if (!(cause instanceof TomlError)) throw cause;
     // The rest of the message shows the lines around the error.
     const [message = ''] = cause.message.replace(/^Invalid TOML document: /, '').split('\n');
+    const invisible = findInvisible(text.split('\n')[cause.line - 1]?.replace(QUOTED, blank) ?? '');
+    if (invisible !== undefined) {
+      const why = `column ${invisible.index + 1} has ${describeInvisible(invisible[0])}`;
+      const hint = 'delete that character, or type an ordinary space in its place';
+      throw new FaultError(tomlFaults.notToml, { file, line: cause.line, why, hint }, { cause });
+    }
     const why = `column ${cause.column}: ${message}`;
     throw new FaultError(tomlFaults.notToml, { file, line: cause.line, why }, { cause });
   }

@@ -8,9 +8,14 @@ import { classOf } from '../checkpoint/normalize/rewrite.ts';
 import { byKey } from '../gguf/split.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
-import { isRerankerByNameAlone, type Known, whyEmbedder } from '../models/metadata/model-task.ts';
+import { findDoubtfulSign, type Known, whyEmbedder } from '../models/metadata/model-task.ts';
 import { findPooling } from '../models/metadata/pooling.ts';
 import { countLabels, isEmbedder, useOf } from './model-use.ts';
+
+/** For a difference from the original that ordinary texts meet. One that only rare texts meet is a note. */
+export function otherVectors(why: string): Defect {
+  return defect(defects.otherVectors, { why });
+}
 
 /** These show in the keys, so a GGUF source has them too. */
 export function findKeyDefects(model: Model): Defect[] {
@@ -31,8 +36,13 @@ export function findKeyDefects(model: Model): Defect[] {
 
 export function findPurposeDefects(model: Model, checkpoint: Checkpoint, known: Known): Defect[] {
   if (useOf(model) === 'reranker') {
-    if (!isRerankerByNameAlone(checkpoint, known)) return [];
-    return [defect(defects.guessedReranker, { why: `it is called ${known.name}` })];
+    const sign = findDoubtfulSign(checkpoint, known);
+    if (sign === undefined) return [];
+    const hint =
+      'for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md; for a chat model, take "Reranker" out of its name and of base_model there';
+    return [
+      defect(defects.guessedReranker, { why: sign.why, ...(sign.isContradicted && { hint }) }),
+    ];
   }
   if (checkpoint.modules?.some(({ type }) => type === 'LogitScore')) {
     const why = 'its LogitScore module works only with Qwen3, so the GGUF would generate text';

@@ -1,5 +1,6 @@
 /** Tells the user of an embedder or reranker how to run it, and where llama.cpp differs from the original. */
 
+import { isDefect, type Notice, noticeText } from '../../../proto/events/notices.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { PROMPTS_FILE } from '../checkpoint/sentence-settings.ts';
@@ -14,14 +15,21 @@ import { listTokenizerLimits } from './tokenizer-limits.ts';
 // llama-server takes an F32 for each token of a batch and of the vocabulary. memory.ts allows for this many tokens.
 const ESTIMATED_TOKENS = 1024;
 
-/** Both the run and the model card show these. @param checkpoint undefined if the source is a GGUF */
-export function listEmbedderLimits(model: Model, checkpoint: Checkpoint | undefined): string[] {
+/** @param checkpoint undefined if the source is a GGUF */
+export function listEmbedderLimits(model: Model, checkpoint: Checkpoint | undefined): Notice[] {
   if (!isEmbedder(model)) return [];
   return [
     ...listModelLimits(model),
     ...(checkpoint === undefined ? [] : listSentenceLimits(model, checkpoint)),
     ...listTokenizerLimits(model, checkpoint),
   ];
+}
+
+/** The same for the model card, which names the accepted defects elsewhere. */
+export function listDifferences(model: Model, checkpoint: Checkpoint | undefined): string[] {
+  return listEmbedderLimits(model, checkpoint).map(
+    (notice) => (isDefect(notice) && notice.detail.why) || noticeText(notice),
+  );
 }
 
 function listModelLimits(model: Model): string[] {

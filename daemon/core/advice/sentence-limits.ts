@@ -1,5 +1,6 @@
 /** Lists what a program must do in place of sentence-transformers, because no GGUF records it. */
 
+import type { Notice } from '../../../proto/events/notices.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { isJsonObject } from '../checkpoint/config.ts';
 import { parseLength, type SentenceSettings } from '../checkpoint/sentence-settings.ts';
@@ -7,10 +8,11 @@ import type { Model } from '../models/family.ts';
 import { isClassifier } from '../models/metadata/model-task.ts';
 import { findPooling } from '../models/metadata/pooling.ts';
 import { quoted, quotedList } from '../models/quoted.ts';
+import { otherVectors } from './embedder-defects.ts';
 import { numberAt } from './memory.ts';
 import { countLabels, useOf } from './model-use.ts';
 
-export function listSentenceLimits(model: Model, checkpoint: Checkpoint): string[] {
+export function listSentenceLimits(model: Model, checkpoint: Checkpoint): Notice[] {
   const { sentenceSettings: settings, modules = [] } = checkpoint;
   if (settings === undefined) return [];
   const rewired = modules.filter(
@@ -26,7 +28,9 @@ export function listSentenceLimits(model: Model, checkpoint: Checkpoint): string
     ...listLengthLimits(model, checkpoint, settings),
     ...listOutputLimits(model, checkpoint, settings),
     unapplied.length > 0 &&
-      `these settings of sentence-transformers are not applied, so results may differ: ${quotedList(unapplied)}`,
+      otherVectors(
+        `these settings of sentence-transformers are not applied, so results may differ: ${quotedList(unapplied)}`,
+      ),
   ].filter((text) => text !== false);
 }
 

@@ -1,5 +1,6 @@
 /** Lists where llama.cpp tokenizes the texts of an embedder or reranker differently from the original. */
 
+import type { Notice } from '../../../proto/events/notices.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { isJsonObject, isList } from '../checkpoint/config.ts';
 import { parseLength } from '../checkpoint/sentence-settings.ts';
@@ -15,13 +16,14 @@ import {
 import { isBertTokenizer } from '../models/vocabulary/embedder-normalizer.ts';
 import { stepsOf } from '../models/vocabulary/pre-tokenizer.ts';
 import { tokenTypes } from '../models/vocabulary/token-table.ts';
+import { otherVectors } from './embedder-defects.ts';
 import { useOf } from './model-use.ts';
 
 // BertTokenizer has this limit built in.
 const WORD_CHARACTERS_MAX = 100;
 
 /** @param checkpoint undefined if the source is a GGUF */
-export function listTokenizerLimits(model: Model, checkpoint: Checkpoint | undefined): string[] {
+export function listTokenizerLimits(model: Model, checkpoint: Checkpoint | undefined): Notice[] {
   const stored = readStoredVocabulary(model);
   const { kind, lowercases, stripsAccents } = stored;
   const distinguished = [!lowercases && 'case', !stripsAccents && 'accents'].filter(Boolean);
@@ -37,7 +39,9 @@ export function listTokenizerLimits(model: Model, checkpoint: Checkpoint | undef
       'llama.cpp does not normalize Unicode as the original does: send texts in NFC',
     checkpoint?.sentenceSettings?.lowercases === true &&
       !lowercases &&
-      'the original converts texts to lowercase, but llama.cpp does not: lowercase them in your program',
+      otherVectors(
+        'the original converts texts to lowercase, but llama.cpp does not: lowercase them in your program',
+      ),
   ].filter((text) => text !== false);
   if (checkpoint === undefined) return limits;
   return [
@@ -52,7 +56,7 @@ function readSetting({ general, vocabulary }: Model, name: string): unknown {
   return byKey([...general, ...vocabulary]).get(`tokenizer.ggml.${name}`)?.value;
 }
 
-function listWordPieceLimits(checkpoint: Checkpoint): string[] {
+function listWordPieceLimits(checkpoint: Checkpoint): Notice[] {
   const { model, normalizer } = checkpoint.tokenizer;
   const [step = {}] = stepsOf(normalizer, 'normalizers');
   const stated =
@@ -60,14 +64,16 @@ function listWordPieceLimits(checkpoint: Checkpoint): string[] {
   return [
     `llama.cpp splits words of over ${parseLength(stated) ?? WORD_CHARACTERS_MAX} characters, such as long hashes, which the original reads as one unknown token`,
     step['handle_chinese_chars'] === false &&
-      'llama.cpp treats each Chinese character as a word, but the original does not (handle_chinese_chars), so results in Chinese and Japanese differ',
+      otherVectors(
+        'llama.cpp treats each Chinese character as a word, but the original does not (handle_chinese_chars), so results in Chinese and Japanese differ',
+      ),
     step['clean_text'] === false &&
       'llama.cpp removes control characters, but the original does not (clean_text)',
   ].filter((text) => text !== false);
 }
 
 /** Covers special tokens, and what the tokenizer puts around a text. */
-function listFramingLimits(model: Model, { tokenizer, tokenizerConfig }: Checkpoint): string[] {
+function listFramingLimits(model: Model, { tokenizer, tokenizerConfig }: Checkpoint): Notice[] {
   const addsSpace = stepsOf(tokenizer['pre_tokenizer'], 'pretokenizers').some(
     (step) => step['type'] === 'ByteLevel' && step['add_prefix_space'] === true,
   );
@@ -81,9 +87,13 @@ function listFramingLimits(model: Model, { tokenizer, tokenizerConfig }: Checkpo
     contradicted.push('add_prefix_space');
   return [
     addsSpace &&
-      'the original puts a space before each text (add_prefix_space), but llama.cpp does not: add it in your program',
+      otherVectors(
+        'the original puts a space before each text (add_prefix_space), but llama.cpp does not: add it in your program',
+      ),
     template.length > 1 + ends.length - omitted.length &&
-      'llama.cpp adds at most one token at each end of a text: add the others of post_processor in tokenizer.json in your program',
+      otherVectors(
+        'llama.cpp adds at most one token at each end of a text: add the others of post_processor in tokenizer.json in your program',
+      ),
     contradicted.length > 0 &&
       `the GGUF follows tokenizer.json, although tokenizer_config.json differs in ${quotedList(contradicted)}`,
     tokenizerConfig['split_special_tokens'] === true &&

@@ -28,12 +28,14 @@ export interface ReleaseOptions {
   readonly force: boolean;
 }
 
-interface MetadataEdit {
+export interface MetadataEdit {
   readonly copied: CopiedFile;
   /** Empty if the file has all of this already. */
   readonly changes: readonly KeyChange[];
   /** The keys that get another value. */
   readonly newKeys: readonly KeyValue[];
+  /** All keys of the result. */
+  readonly keys: readonly KeyValue[];
 }
 
 // Keys about the layout of the file: only a program that writes files sets them.
@@ -69,17 +71,37 @@ export function planMetadataEdit(
   for (const { key, value } of settings) checkSetting(key, value, before.get(key), options.force);
   for (const key of options.remove) checkRemoval(key, before, options.force);
   const news = settings.filter(({ key, value }) => !isSame(before.get(key), value));
-  const kept = carriedMetadata(gguf).filter(({ key }) => !options.remove.includes(key));
+  const removed = [
+    ...options.remove,
+    ...(options.chatTemplate === undefined ? [] : listNamedTemplates(before, settings, options)),
+  ];
+  const kept = carriedMetadata(gguf).filter(({ key }) => !removed.includes(key));
+  const keys = mergeMetadata(kept, news);
   const tensors = gguf.tensors.map((tensor) => ({ file: source.file, tensor }));
-  const copied = planCopy(file, mergeMetadata(kept, news), tensors);
+  const copied = planCopy(file, keys, tensors);
   const { header, fileBytes } = copied.layout;
   // The result must be readable, even with --force.
   parseGguf(file, fileBytes, header);
   const changes = [
     ...news.map(({ key, value }) => changeOf(key, before.get(key), value)),
-    ...options.remove.map((key) => changeOf(key, before.get(key), undefined)),
+    ...removed.map((key) => changeOf(key, before.get(key), undefined)),
   ];
-  return { copied, changes, newKeys: news };
+  return { copied, changes, newKeys: news, keys };
+}
+
+/** These go with the template that is replaced, since llama.cpp would prefer the one for tools. */
+function listNamedTemplates(
+  before: ReadonlyMap<string, MetadataValue>,
+  settings: readonly KeyValue[],
+  { remove }: ReleaseOptions,
+): string[] {
+  const handled = [...remove, ...settings.map(({ key }) => key)];
+  return [...before.keys()].filter((key) => isNamedTemplateKey(key) && !handled.includes(key));
+}
+
+/** A reranker's question is no chat template, and the model cannot rank without it. */
+export function isNamedTemplateKey(key: string): boolean {
+  return /^tokenizer\.chat_template(?:s$|\.(?!rerank$))/.test(key);
 }
 
 function settingsOf(

@@ -38,4 +38,16 @@ export const planFaults = {
     what: 'a metadata override would contradict the tensors of the file',
     hint: 'this key is derived from the model and cannot be set',
   },
+  impossibleValue: {
+    code: 'QD-4343',
+    exit: exitCodes.usage,
+    what: 'the value of a metadata key does not fit the model',
+    hint: "it is probably meant for another model; quantd inspect SOURCE shows this one's keys",
+  },
+  ignoredKey: {
+    code: 'QD-4344',
+    exit: exitCodes.usage,
+    what: 'llama.cpp would not read this metadata key',
+    hint: 'quantd inspect SOURCE shows the keys of the model',
+  },
 } as const satisfies Record<string, FaultKind>;

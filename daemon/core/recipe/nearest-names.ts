@@ -36,7 +36,7 @@ export function explainUnknown(text: string, names: readonly string[]): string {
 }
 
 /** Levenshtein distance, one row of the table at a time. */
-function editDistance(from: string, to: string): number {
+export function editDistance(from: string, to: string): number {
   let above = Array.from({ length: to.length + 1 }, (_, column) => column);
   for (let row = 1; row <= from.length; row++) {
     const current = [row];

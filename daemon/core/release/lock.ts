@@ -142,6 +142,7 @@ export function requestedOptionsOf(
     hub,
     keepSource,
     keepMoments,
+    lockedKv,
     stream,
     out,
     overwrite,

@@ -38,6 +38,7 @@ export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseReq
     kind: 'release',
     out,
     allow: [...new Set([...(lock.options.allow ?? []), ...DEFECTS_OF_SOURCES])],
+    lockedKv: lock.options.overrideKv,
     overwrite: false,
   } satisfies Partial<ReleaseRequest>;
   if (calibration !== undefined) {

@@ -53,7 +53,8 @@ export class ChatFormatter {
       if (typeof text === 'string') return { text, isFramed: true };
       if (label === undefined) {
         const accepts = (probe: Messages): boolean => typeof render(template, probe) === 'string';
-        throw new FaultError(text.kind, { ...text.detail, hint: findHint(messages, accepts) });
+        const hint = text.detail.hint ?? findHint(messages, accepts);
+        throw new FaultError(text.kind, { ...text.detail, hint });
       }
       this.#firstRefusal ??= text;
     }

@@ -8,8 +8,8 @@ import type { Notice } from '../../../proto/events/notices.ts';
 import { findPurposeDefects } from '../../core/advice/embedder-defects.ts';
 import { listPurposeNotices } from '../../core/advice/embedder-limits.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
-import { checkTokenRows, findBrokenTemplates } from '../../core/chat/check-template.ts';
 import { correctEndTokens, type Render } from '../../core/chat/end-tokens.ts';
+import { checkTokenRows } from '../../core/chat/token-rows.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { correctContextLength } from '../../core/models/context-length.ts';
 import { isEncoderOnly } from '../../core/models/families.ts';
@@ -62,10 +62,6 @@ function correctChat(model: Model, checkpoint: Checkpoint, ports: TemplatePorts)
   const ended = correctEndTokens(model, checkpoint, render);
   return {
     model: ended.model,
-    notices: [
-      ...findBrokenTemplates(model.vocabulary, open),
-      ...checkTokenRows(checkpoint, render),
-      ...ended.notices,
-    ],
+    notices: [...checkTokenRows(checkpoint, render), ...ended.notices],
   };
 }

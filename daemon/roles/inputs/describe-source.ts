@@ -55,6 +55,7 @@ import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { checkTextApplied, noteMissingTokens } from './check-adapter.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';
+import { checkHeader } from './check-header.ts';
 import { markBidirectionalGguf } from './correct-embedder.ts';
 import { correctModel, isCausal } from './correct-model.ts';
 import type { CalibrationPorts } from './open-calibration.ts';
@@ -154,6 +155,7 @@ export async function describeSource(
     ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
     ...findKeyDefects(model),
+    ...checkHeader(model, request, ports.openTemplate),
     ...listEmbedderLimits(model, found.checkpoint),
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),

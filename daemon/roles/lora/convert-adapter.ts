@@ -63,7 +63,10 @@ export async function convertAdapter(
     });
     const { directory, file } = ports.splitPath(request.out);
     const output = planCopy(file, listKeys(architecture, request), tensors);
-    const notices = [...(source.notices ?? []), ...(await adviseUse(merged, request, drain))];
+    const notices = [
+      ...(source.notices ?? []),
+      ...(await adviseUse(merged, request, ports, drain)),
+    ];
     for (const event of admitNotices(notices, request.allow)) report(event);
     const bytes = tensors.reduce((sum, { tensor }) => sum + tensor.bytes, 0);
     const files = [{ file, tensors: tensors.length, bytes: output.layout.fileBytes }];
@@ -172,10 +175,11 @@ async function selectTrained(
 async function adviseUse(
   { adapter, base, baseName }: MergedParts,
   request: ConvertRequest,
+  { openTemplate }: RunPorts,
   signal: AbortSignal,
 ): Promise<Notice[]> {
   const use = `load it with --lora ${shellWord(request.out)} on a GGUF of ${baseName} whose name does not end in MIXR`;
-  const changed = await findChangedSetting(adapter, base, signal);
+  const changed = await findChangedSetting(adapter, base, openTemplate, signal);
   if (changed === undefined) return [use];
   const why = `llama.cpp would use the base model's ${changed}`;
   const hint = `merge it instead: ${formatMergeCommand(request)}`;

@@ -4,6 +4,7 @@ import { defects } from '../../../proto/defects.ts';
 import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
 import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
+import { giveSamePrompts, type OpenTemplate } from '../../core/chat/sample-prompts.ts';
 import {
   CHAT_TEMPLATE_BYTES_MAX,
   isJsonObject,
@@ -84,13 +85,16 @@ export async function chooseSavedFiles(
 export async function findChangedSetting(
   adapter: Source,
   base: Source,
+  openTemplate: OpenTemplate,
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const { config } = await readTrainedConfig(adapter, base, signal);
   if (config !== undefined) return CONFIG;
   const template = await readChatTemplate(adapter, signal);
-  if (template !== undefined && template !== (await readChatTemplate(base, signal)))
-    return 'chat template';
+  if (template !== undefined) {
+    const inherited = (await readChatTemplate(base, signal)) ?? '';
+    if (!giveSamePrompts(template, inherited, openTemplate)) return 'chat template';
+  }
   for (const file of (await listNames(adapter)).filter((name) =>
     name.endsWith('_Pooling/config.json'),
   )) {

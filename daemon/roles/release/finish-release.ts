@@ -12,7 +12,7 @@ import type { Makers } from '../../../proto/formats/spread-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
-import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
+import { listDifferences } from '../../core/advice/embedder-limits.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
@@ -325,7 +325,7 @@ export class ReleaseWriter {
       model: described.model,
       source: await readSourceCard(source, described, asked, lock, drain),
       sentenceSettings: described.checkpoint?.sentenceSettings,
-      differences: listEmbedderLimits(described.model, described.checkpoint),
+      differences: listDifferences(described.model, described.checkpoint),
       coverage: lock.measured?.coverage,
       perplexity: lock.measured?.perplexity,
     };

@@ -17,7 +17,6 @@ import type {
   SplitRequest,
 } from '../../../proto/requests/gguf-requests.ts';
 import type { RunRequest } from '../../../proto/requests/requests.ts';
-import { findBrokenTemplates } from '../../core/chat/check-template.ts';
 import { templateOfFile } from '../../core/checkpoint/chat-templates.ts';
 import type { CopiedFile } from '../../core/gguf/copy-plan.ts';
 import {
@@ -31,6 +30,7 @@ import type { GgufPart } from '../../core/gguf/reader.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
+import { checkEditedHeader } from '../inputs/check-header.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
@@ -163,11 +163,8 @@ async function metadataEditOf(
   const template = request.chatTemplate;
   const chatTemplate = template === undefined ? undefined : await readTemplate(template, ports);
   const { directory, file } = ports.splitPath(request.out ?? request.source);
-  const { copied, changes, newKeys } = planMetadataEdit(
-    part,
-    { set, remove, name, chatTemplate, force },
-    file,
-  );
+  const edit = planMetadataEdit(part, { set, remove, name, chatTemplate, force }, file);
+  const { copied, changes } = edit;
   const inPlace = request.out === undefined;
   const isIdle = inPlace && changes.length === 0;
   return {
@@ -176,7 +173,7 @@ async function metadataEditOf(
     inPlace,
     isIdle,
     notices: [
-      ...findBrokenTemplates(newKeys, (text) => ports.openTemplate(text, { namedTexts: {} })),
+      ...checkEditedHeader(edit, part.gguf.metadata, force, ports.openTemplate),
       ...metadataEditNotices(part, inPlace, isIdle),
     ],
   };

@@ -125,7 +125,7 @@ export function refuseOtherTypes(file: LockFile, [first]: readonly Finding[]): v
 function requestedOptionsOf(lock: PureLock, folder: string): QuantizeRequest {
   const { imatrix } = lock;
   const request = { ...lock.options, kind: 'quantize', source: '', out: '' } as const;
-  const flags = { overwrite: false, dryRun: false };
+  const flags = { overwrite: false, dryRun: false, lockedKv: lock.options.overrideKv };
   if (imatrix === undefined) return { ...request, ...flags };
   const path = `${folder}/${imatrix.file}`;
   return { ...request, ...flags, imatrix: { path, given: imatrix.name } };

@@ -1,5 +1,6 @@
 /** Applies `--chat-template`. */
 
+import { isNamedTemplateKey } from '../../gguf/edit-metadata.ts';
 import type { Model } from '../family.ts';
 
 const KEY = 'tokenizer.chat_template';
@@ -8,6 +9,6 @@ const KEY = 'tokenizer.chat_template';
 export function withChatTemplate(model: Model, template: string | undefined): Model {
   if (template === undefined) return model;
   const entry = { key: KEY, value: { type: 'string', value: template } } as const;
-  const others = model.vocabulary.filter(({ key }) => !key.startsWith(KEY));
+  const others = model.vocabulary.filter(({ key }) => key !== KEY && !isNamedTemplateKey(key));
   return { ...model, vocabulary: [...others, entry] };
 }

@@ -65,7 +65,7 @@ export function purposeOf(
   }
   const score = modules.find(({ type }) => type === 'LogitScore');
   const isQwen = ['Qwen3ForCausalLM', QWEN3_VL].includes(classOf(config));
-  if (!isQwen || (score === undefined && !isCalledReranker(known))) return undefined;
+  if (!isQwen || (score === undefined && findRerankerSign(known) === undefined)) return undefined;
   return { kind: 'reranker', answers: answersOf(checkpoint, score) };
 }
 
@@ -104,23 +104,45 @@ function refuseHead(why: string): never {
   throw new FaultError(unimplementedConfig, { why, remedies });
 }
 
-/** Qwen's own rerankers can be recognized only by name and card. */
-function isCalledReranker({ name, card }: Known): boolean {
-  return /rerank/i.test(name) || isCardOfReranker(card);
+const QWEN_RERANKER = /qwen3[-_ ](?:vl[-_ ])?reranker/i;
+const GENERATIVE_TASK =
+  /^(?:text2?(?:text)?-generation|(?:image|video)-(?:text-)?to-text|any-to-any|conversational|summarization|translation)$/;
+
+interface RerankerSign {
+  readonly why: string;
+  readonly isCertain: boolean;
+  /** The card says that the model generates text, but tools write that by default. */
+  readonly isContradicted?: boolean;
 }
 
-function isCardOfReranker(card: unknown): boolean {
+/** Qwen's rerankers have the class of a chat model, so only name and card tell them apart. */
+function findRerankerSign({ name, card }: Known): RerankerSign | undefined {
   const { pipeline_tag: task, base_model: base, tags }: Record<string, unknown> = Object(card);
-  return (
-    task === 'text-ranking' || [base, tags].flat().some((text) => /rerank/i.test(String(text)))
-  );
+  if (task === 'text-ranking') return { why: 'its card says so', isCertain: true };
+  const [bases, words] = [listTexts(base), listTexts(tags)];
+  const isFineTune = bases.length > 0 && bases.every((each) => QWEN_RERANKER.test(each));
+  const named = `it is called ${name}`;
+  const based = `its base model is ${quoted(bases[0] ?? '')}`;
+  if (GENERATIVE_TASK.test(String(task))) {
+    if (!QWEN_RERANKER.test(name) && !isFineTune) return undefined;
+    const why = `${isFineTune ? based : named}, but its card says ${task}`;
+    return { why, isCertain: false, isContradicted: true };
+  }
+  if (/rerank/i.test(name))
+    return { why: named, isCertain: QWEN_RERANKER.test(name) || isFineTune };
+  const word = [...bases, ...words].find((text) => /rerank/i.test(text));
+  return word === undefined ? undefined : { why: `its card has ${quoted(word)}`, isCertain: false };
 }
 
-/** A chat model may have the word in its name too, but not the whole name of Qwen's rerankers. */
-export function isRerankerByNameAlone(checkpoint: Checkpoint, { name, card }: Known): boolean {
+function listTexts(value: unknown): string[] {
+  return [value].flat().filter((each) => typeof each === 'string');
+}
+
+/** The sign that a model is taken for a reranker by, if a chat model could have it too. */
+export function findDoubtfulSign(checkpoint: Checkpoint, known: Known): RerankerSign | undefined {
   const hasScores = checkpoint.modules?.some(({ type }) => type === 'LogitScore');
-  if (hasScores || isClassifier(checkpoint) || isCardOfReranker(card)) return false;
-  return !/qwen3[-_ ](?:vl[-_ ])?reranker/i.test(name);
+  const sign = hasScores || isClassifier(checkpoint) ? undefined : findRerankerSign(known);
+  return sign?.isCertain ? undefined : sign;
 }
 
 function answersOf({ tokenizer }: Checkpoint, score: SentenceModule | undefined): Answer[] {

@@ -1,0 +1,50 @@
+/** Checks the header that the outputs of a request will have: the user's keys, and the chat template. */
+
+import { type Notice, noticeText } from '../../../proto/events/notices.ts';
+import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import { isEmbedder, useOf } from '../../core/advice/model-use.ts';
+import { checkChatTemplates } from '../../core/chat/check-template.ts';
+import type { OpenTemplate } from '../../core/chat/sample-prompts.ts';
+import type { MetadataEdit } from '../../core/gguf/edit-metadata.ts';
+import type { KeyValue } from '../../core/gguf/metadata.ts';
+import type { Model } from '../../core/models/family.ts';
+import { findUnknownRules, findUselessSetting } from '../../core/plan/check-settings.ts';
+import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
+
+/** @throws FaultError for an override that cannot work */
+export function checkHeader(model: Model, request: ModelRequest, open: OpenTemplate): Notice[] {
+  const keys = [...model.general, ...model.parameters, ...model.vocabulary];
+  const { overrideKv = [], lockedKv = [] } = request.kind === 'quantize' ? request : {};
+  const typed = overrideKv.filter((text) => !lockedKv.includes(text)).map(parseKeyOverride);
+  const refusal = findUselessSetting(typed, keys);
+  if (refusal !== undefined) throw refusal;
+  const overrides = overrideKv.map(parseKeyOverride);
+  // An earlier version may have released such a key, and its release must still verify and update.
+  const released = findUselessSetting(overrides, keys);
+  const generatesText = !isEmbedder(model) && !model.isBidirectionalDecoder;
+  return [
+    ...(released === undefined ? [] : [released.message]),
+    ...findUnknownRules(overrides),
+    ...checkChatTemplates([...keys, ...overrides], generatesText, open),
+  ];
+}
+
+/** The same for `retouch`. @throws FaultError for a setting that cannot work, unless it is forced */
+export function checkEditedHeader(
+  { keys, newKeys, changes }: MetadataEdit,
+  before: readonly KeyValue[],
+  isForced: boolean,
+  open: OpenTemplate,
+): Notice[] {
+  const refusal = findUselessSetting(newKeys, before);
+  if (refusal !== undefined && !isForced) throw refusal;
+  const use = useOf({ general: keys, parameters: [], vocabulary: [] });
+  const ofTemplates = checkChatTemplates(keys, use === 'chat' || use === 'completion', open);
+  // A faulty template must not stand in the way of another repair.
+  const isChanged = changes.some(({ key }) => key.startsWith('tokenizer.chat_template'));
+  return [
+    ...(refusal === undefined ? [] : [refusal.message]),
+    ...findUnknownRules(newKeys),
+    ...(isChanged ? ofTemplates : ofTemplates.map(noticeText)),
+  ];
+}
