@@ -4,11 +4,12 @@
  * @module-tag long
  */
 
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { published } from '../published/families.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { sampleEvery } from '../support/soak.ts';
 import { adapters, copyAdapter, readJsonFile } from './fixtures.ts';
@@ -166,4 +167,11 @@ test("quantize refuses an adapter's GGUF, also with --base", async () => {
     ]);
     expect(stderr).toMatch(/LoRA adapter in GGUF form.*folder from which it was made/s);
   }
+});
+
+test("accepts a template that gives the same prompts as the base model's", async () => {
+  const folder = copyAdapter('llama-lora', at('commented'));
+  const template = readFileSync(join(published, 'llama3', 'chat_template.jinja'), 'utf8');
+  writeFileSync(join(folder, 'chat_template.jinja'), `{# for training #}${template}`);
+  expect(await convertAlone(folder, at('commented.gguf'))).toMatchObject({ code: 0 });
 });

@@ -102,7 +102,6 @@ describe('a reranker', () => {
 
   test.each<[string, (edited: Edited) => void]>([
     ['its card', card({ pipeline_tag: 'text-ranking' })],
-    ['its tags', card({ tags: ['reranker'] })],
     ['its base model', card({ base_model: 'Qwen/Qwen3-Reranker-0.6B' })],
     ['its name', card({ name: 'My-Qwen3-Reranker' })],
   ])('is detected from %s, and keeps two rows of the output head', async (__, change) => {
@@ -122,6 +121,38 @@ describe('a reranker', () => {
     const embedding = model.tensors.find(({ name }) => name === 'token_embd.weight');
     const start = placesOf(embedding)[0] ?? 0;
     expect(placesOf(head)).toEqual([vocab.y, vocab.n].map((id) => start + id * 512));
+  });
+
+  const generating = { pipeline_tag: 'text-generation' };
+
+  test.each([
+    { tags: ['reranking'] },
+    { name: 'rerank-query-writer' },
+    { base_model: ['example/Chat-1B', 'Qwen/Qwen3-Reranker-0.6B'] },
+  ])('is only suspected from %j, and not at all if the model generates text', async (head) => {
+    const edited = await openPublished('qwen3');
+    card(head)(edited);
+    expect((await edited.describe()).notices).toContainEqual(expect.stringContaining('QD-2904'));
+    card({ ...head, ...generating })(edited);
+    const { keys, notices } = await edited.describe();
+    expect([notices, keys.has('qwen3.pooling_type')]).toEqual([[], false]);
+  });
+
+  test.each([{ name: 'Qwen3-Reranker-mlx' }, { base_model: 'Qwen/Qwen3-Reranker-0.6B' }])(
+    'with %j is refused if its card says that it generates text',
+    async (head) => {
+      const edited = await openPublished('qwen3');
+      card({ ...head, ...generating })(edited);
+      const { notices } = await edited.describe();
+      expect(notices).toContainEqual(expect.stringMatching(/QD-2904.*says text-generation/));
+    },
+  );
+
+  test('keeps its question if it is given a chat template', async () => {
+    const edited = await openPublished('qwen3');
+    card({ pipeline_tag: 'text-ranking' })(edited);
+    const request = { kind: 'quantize', overrideKv: [], pruneLayers: [], chatTemplate: '{{ 1 }}' };
+    expect((await edited.describe(request)).keys.has('tokenizer.chat_template.rerank')).toBe(true);
   });
 
   test('from an unsupported family has a defect', async () => {

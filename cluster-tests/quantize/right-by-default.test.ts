@@ -34,12 +34,17 @@ describe('a defect', () => {
   const withCard = (head: object) => (model: Edited) =>
     model.text('README.md', `---\n${JSON.stringify(head)}\n---\n`);
 
+  const withoutTemplate = (values: object) => ({ ...values, chat_template: undefined });
+
   test.each<[string, string, (model: Edited) => unknown]>([
     ['QD-2902', 'bert', (model) => model.files.delete('modules.json')],
     ['QD-2902', 'qwen3', withCard({ pipeline_tag: 'feature-extraction' })],
     ['QD-2903', 'bert-reranker', () => undefined],
     ['QD-2904', 'qwen3', withCard({ name: 'rerank-explainer' })],
     ['QD-2905', 'qwen3', (model) => model.text('chat_template.jinja', BROKEN_TEMPLATE)],
+    ['QD-2912', 'qwen3', (model) => model.text('chat_template.jinja', '404: not found')],
+    ['QD-2913', 'deepseek4', (model) => model.edit('tokenizer_config.json', withoutTemplate)],
+    ['QD-2915', 'bert', (model) => model.text('sentence_bert_config.json', '{"novel": 1}')],
     ['QD-2909', 'qwen3', withConfig({ rope_scaling: { factor: 4 } })],
   ])('%s in %s is refused, unless it is allowed', async (code, name, damage) => {
     const model = await openPublished(name);

@@ -65,6 +65,48 @@ test.each([
   ["{{ ['a', 'b'] | reject('in', ['a']) | join }}", 'b'],
   ["{% set d = {'a': 1} %}{{ [dict(d, b=2), d] | tojson }}", '[{"a": 1, "b": 2}, {"a": 1}]'],
   ['{% if true %}\r\na\r\nb{% endif %}', 'a\nb'],
+  [
+    '{{ false is sameas false }} {{ 0 is sameas false }} {{ u is not sameas false }}',
+    'True False True',
+  ],
+  ['{{ messages | length is divisibleby(2) and 4 is not divisibleby 3 }}', 'True'],
+  ["{{ 'user' is eq messages[0].role }} {{ 1 is in [2 is gt 1] }}", 'True True'],
+  [
+    "{{ 'us' in ('user',) }} {{ (1, 2,) | length }} {{ () | length }} {{ range(2,) | length }}",
+    'False 2 0 2',
+  ],
+  ["{{ [3, 1] | min }} {{ (messages | max(attribute='role')).role }}", '1 user'],
+  [
+    "{{ ['a', 'A'] | unique | join }} {{ ['a', 'A'] | unique(case_sensitive=true) | join }}",
+    'a aA',
+  ],
+  ["{{ messages | selectattr('role', 'ne', 'user') | join(',', attribute='role') }}", 'model'],
+  ["{{ [' a', ''] | select | map('trim') | map('upper') | list }}", "['A']"],
+  ["{{ u | length }}{{ u | trim }}{% for x in u %}x{% endfor %}{{ u in ['a'] }}", '0False'],
+  ["{{ '1' == 1 }} {{ u == none }} {{ {'a': [1]} == {'a': [1]} }}", 'False False True'],
+  [
+    "{{ 'xax'.lstrip('x') }} {{ 'a,b,c'.rsplit(',', 1) }} {{ '{}={}'.format('a', 1) }}",
+    "ax ['a,b', 'c'] a=1",
+  ],
+  ["{{ '=' * 2 }}{{ '%s%d' | format('a', 1) }}{{ 'a B' | capitalize }}", '==a1A b'],
+  ['{% for k, v in {512: 1, 0: 2} | dictsort %}{{ k + v }} {% endfor %}{{ {1: 2}[1] }}', '2 513 2'],
+  ['{% for x in [1, 2, 3] %}{{ x }}{% if x == 2 %}{% break %}{% endif %}-{% endfor %}.', '1-2.'],
+  ['{% for x in [1, 2] %}{{ x }}{% if x == 1 %}{% continue %}{% endif %}-{% endfor %}', '12-'],
+  ['{% for x in [1, 2] %}{% if x == 1 %}{% set y = 5 %}{% endif %}{{ y }};{% endfor %}', '5;;'],
 ])('renders %j as Python does', (template, text) => {
   expect(render(template)).toBe(text);
+});
+
+test('the basic dialect stays as it is, but takes the syntax that it lacked', () => {
+  const basic = (text: string) => openChatTemplate(text, { namedTexts }).render([], {}, 'basic');
+  expect(basic("{{ ['a'] }}")).toBe('["a"]');
+  expect(basic('{{ [2, 1] | min is sameas 1 }}')).toBe('True');
+});
+
+test('a filter that quantd lacks is not blamed on the messages', () => {
+  const detail = {
+    why: 'unknown filter: wordwrap',
+    hint: expect.stringContaining('fix the template'),
+  };
+  expect(() => render("{{ 'a' | wordwrap }}")).toThrow(expect.objectContaining({ detail }));
 });

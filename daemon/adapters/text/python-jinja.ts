@@ -1,6 +1,6 @@
 /** Interpreters that follow Python's Jinja where @huggingface/jinja does not. */
 
-import { Interpreter } from '@huggingface/jinja';
+import { Environment, Interpreter } from '@huggingface/jinja';
 import {
   type Call,
   filters,
@@ -52,6 +52,9 @@ export class BasicInterpreter extends Interpreter {
 const evaluated = (value: JinjaValue): JinjaNode => ({ type: 'Evaluated', value });
 const identifier = (value: string): JinjaNode => ({ type: 'Identifier', value });
 
+/** For the methods that the library does not declare. A test of each construct shows if they change. */
+const library = Interpreter.prototype;
+
 const LIBRARY_FILTERS =
   /^(?:abs|capitalize|dictsort|float|indent|int|items|join|lower|replace|reverse|sort|title|tojson|trim|upper)$/;
 
@@ -66,8 +69,9 @@ export class FullInterpreter extends BasicInterpreter {
     // The library takes every key of a mapping for a string.
     if (result.type === 'StringValue' && typeof result.value === 'number')
       return toValue(result.value);
-    const name = pythonNames.get(result.value);
-    return name === undefined ? result : Object.assign(result, { toString: () => name });
+    // The library would print lists and mappings as JSON.
+    if (/^(?:Boolean|Array|Object)Value$/.test(result.type)) result.toString = () => toText(result);
+    return result;
   }
 
   override applyFilter(operand: JinjaValue, filter: JinjaNode, scope: unknown): JinjaValue {
@@ -98,7 +102,8 @@ export class FullInterpreter extends BasicInterpreter {
     const items = listItems(this.evaluate(isFiltered ? iterable.lhs : iterable, scope));
     const list = evaluated(toList(items));
     this.#loopBodies.add(body);
-    const text: string = super.renderFor(
+    const text: string = library.renderFor.call(
+      this,
       { ...loop, iterable: isFiltered ? { ...iterable, lhs: list } : list },
       scope,
     );
@@ -106,14 +111,17 @@ export class FullInterpreter extends BasicInterpreter {
     return text;
   }
 
-  renderBlock(statements: readonly JinjaNode[], scope: unknown): string {
+  renderBlock(statements: readonly JinjaNode[], outer: unknown): string {
+    const isIteration = this.#loopBodies.has(statements);
+    // The library would keep the variables of one iteration for the next.
+    const scope = isIteration ? new Environment(outer) : outer;
     let text = '';
     for (const statement of statements) {
       if (this.#jump !== undefined) break;
       if (statement.type === 'Break' || statement.type === 'Continue') this.#jump = statement.type;
-      else text += super.renderBlock([statement], scope);
+      else text += library.renderBlock.call(this, [statement], scope);
     }
-    if (this.#jump === 'Continue' && this.#loopBodies.has(statements)) this.#jump = undefined;
+    if (this.#jump === 'Continue' && isIteration) this.#jump = undefined;
     return text;
   }
 
@@ -184,7 +192,7 @@ export class FullInterpreter extends BasicInterpreter {
   }
 
   #readCall({ args = [] }: JinjaNode, scope: unknown): Call {
-    const [positional, named] = super.evaluateArguments(args, scope);
+    const [positional, named] = library.evaluateArguments.call(this, args, scope);
     const filter: Call['filter'] = (name, operand, given) => {
       const node = { type: 'CallExpression', callee: identifier(name), args: given.map(evaluated) };
       return this.applyFilter(operand, node, scope);

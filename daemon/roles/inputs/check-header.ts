@@ -31,7 +31,7 @@ export function checkHeader(model: Model, request: ModelRequest, open: OpenTempl
 
 /** The same for `retouch`. @throws FaultError for a setting that cannot work, unless it is forced */
 export function checkEditedHeader(
-  { keys, newKeys, changes }: MetadataEdit,
+  { keys, newKeys, changes }: Omit<MetadataEdit, 'copied'>,
   before: readonly KeyValue[],
   isForced: boolean,
   open: OpenTemplate,

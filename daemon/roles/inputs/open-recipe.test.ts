@@ -25,6 +25,9 @@ const right = '\uFEFFrecipe = 1\r\n[[output]]\r\nftype = "Q4_K_M"\r\n';
 test.each<[string, string | Uint8Array, RegExp]>([
   ['invalid TOML', 'recipe = 1\n[[output]\n', /^QD-5402 .*\(given\/r\.toml, line 2\): column \d/],
   ['a key that would reach the prototype', '[a.__proto__]\nx = 1', /^QD-5402 .*line 1/],
+  ['a no-break space', 'recipe =\u00A01', /^QD-5402 .*column 9 has a no-break space \(U\+00A0\)/],
+  ['a zero-width space', 'a = 1\n\u200Bb = 1', /line 2\): column 1 has an invisible .*U\+200B/],
+  ['an error beside a quoted no-break space', 'a = "\u00A0" b', /^QD-5402 .*column \d+: /],
   ['a duplicate key', 'recipe = 1\nrecipe = 1', /^QD-5402 .*line 2/],
   ['deeply nested brackets', `recipe = ${'['.repeat(200_000)}`, /^QD-5402 .*nested/],
   ['invalid UTF-8', Uint8Array.of(0x61, 0xff), /^QD-5401 .*\(given\/r\.toml\)/],

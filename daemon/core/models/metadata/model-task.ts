@@ -128,8 +128,8 @@ function findRerankerSign({ name, card }: Known): RerankerSign | undefined {
     const why = `${isFineTune ? based : named}, but its card says ${task}`;
     return { why, isCertain: false, isContradicted: true };
   }
-  if (/rerank/i.test(name))
-    return { why: named, isCertain: QWEN_RERANKER.test(name) || isFineTune };
+  if (isFineTune) return { why: based, isCertain: true };
+  if (/rerank/i.test(name)) return { why: named, isCertain: QWEN_RERANKER.test(name) };
   const word = [...bases, ...words].find((text) => /rerank/i.test(text));
   return word === undefined ? undefined : { why: `its card has ${quoted(word)}`, isCertain: false };
 }
