@@ -50,7 +50,9 @@ const adapter: Scenario = async (machine) => {
   for (const file of ['tokenizer.json', 'tokenizer_config.json'])
     cpSync(at(`llama3/${file}`), at(`training/${file}`));
   writeFileSync(at('training/chat_template.jinja'), '{# trained #}{{ messages[0].content }}');
-  await machine.run('quantize ./inputs/training/adapter --name m --type Q4_0 --out ./out/adapter');
+  await machine.run(
+    'quantize ./inputs/training/adapter --name m --type Q4_0 --allow QD-2912 --out ./out/adapter',
+  );
   const file = 'out/adapter/m-Q4_0.gguf';
   assert.ok(readFileSync(join(machine.folder, file)).includes('{# trained #}'));
   return file;

@@ -76,6 +76,7 @@ async function sparseModel(model: string, content: Content): Promise<string> {
   if (model === 'Devstral-Small-2507') {
     const tekken = tekkenOf((await openPublished('ministral3')).json('tokenizer.json'));
     await writeFile(join(directory, 'tekken.json'), JSON.stringify(tekken));
+    await writeFile(join(directory, 'chat_template.jinja'), '{{ messages[-1].content }}');
   }
   return directory;
 }

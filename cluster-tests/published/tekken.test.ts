@@ -39,10 +39,19 @@ test('an older tekken.json gets the special tokens that mistral-common gives it'
   );
 });
 
-test('a note asks for a chat template', async () => {
+test('a missing chat template is a defect, and only a note for a base model', async () => {
   const checkpoint = await withTekken();
   checkpoint.files.delete('chat_template.jinja');
-  expect((await checkpoint.describe()).notices.join()).toContain('has no chat template');
+  expect((await checkpoint.describe()).notices.join()).toContain('QD-2913');
+  expect((await checkpoint.describe({ name: 'Tiny-Base' })).notices).toEqual([
+    expect.stringContaining('tekken.json has no chat template'),
+  ]);
+  const request = { kind: 'quantize', overrideKv: [], pruneLayers: [] };
+  const given = await checkpoint.describe({
+    ...request,
+    chatTemplate: '{{ messages[-1].content }}',
+  });
+  expect(given.notices).toEqual([]);
 });
 
 test('tekken.json is ignored beside another tokenizer', () => {

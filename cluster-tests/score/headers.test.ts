@@ -27,7 +27,7 @@ beforeAll(async () => {
   await mustRunQuantd(['quantize', SOURCE, '--type', 'Q8_0,Q4_0', '--name', 'm', '--out', folder]);
   const template = readFileSync(join(SOURCE, 'chat_template.jinja'), 'utf8');
   writeFileSync(at('same.jinja'), `{#- A comment changes no prompt. -#}${template}`);
-  writeFileSync(at('junk.jinja'), '{{ messages[0].content }}');
+  writeFileSync(at('junk.jinja'), '{{ messages[-1].content }}');
   return scratch.remove;
 });
 

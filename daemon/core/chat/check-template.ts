@@ -35,10 +35,16 @@ const SAMPLES_BY_KEY = new Map([
 /** llama.cpp replaces this name with a template of its own. */
 const BUILT_IN = 'chatml';
 
-/** @param generatesText false for an embedder or reranker, whose template only has to load */
+interface Use {
+  /** False for an embedder or reranker, whose template only has to load. */
+  readonly generatesText: boolean;
+  /** Whether the vocabulary comes from Mistral's tekken.json. */
+  readonly hasOnlyTekken?: boolean;
+}
+
 export function checkChatTemplates(
   keys: readonly KeyValue[],
-  generatesText: boolean,
+  { generatesText, hasOnlyTekken = false }: Use,
   open: OpenTemplate,
 ): Notice[] {
   const values = byKey(keys);
@@ -47,7 +53,7 @@ export function checkChatTemplates(
     return typeof text === 'string' && text !== '' ? [{ key, text, samples }] : [];
   });
   if (texts.length === 0) {
-    const why = generatesText ? whyChatModel(values) : undefined;
+    const why = generatesText ? whyChatModel(values, hasOnlyTekken) : undefined;
     return why === undefined ? [] : [defect(defects.missingTemplate, { why })];
   }
   return texts

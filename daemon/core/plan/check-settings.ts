@@ -100,7 +100,7 @@ function findMeantKey(key: string, after: Values, before: Values): string | unde
   const [, unprefixed = ''] = ends;
   const moved = [
     ...(isOwn ? [] : ends.slice(0, 3).map((end) => architecture + end)),
-    ...ends.slice(0, 3).map((end) => TOKENIZER + end),
+    ...ends.slice(0, isOwn ? 2 : 3).map((end) => TOKENIZER + end),
     ...(key.endsWith('chat_template') ? ['tokenizer.chat_template'] : []),
   ].find((each) => known.includes(each) && /_|\.pre$/.test(each));
   if (moved !== undefined) return moved;
@@ -111,12 +111,12 @@ function findMeantKey(key: string, after: Values, before: Values): string | unde
   return known.find((each) => isTypingError(key, each));
 }
 
-/** Keys that differ in a short word or a number, such as those of `eos` and `eot`, are other keys. */
+/** Keys that differ in a short word or a first letter, as `eos` and `eot` or `exp` and `shexp` do, are other keys. */
 function isTypingError(typed: string, key: string): boolean {
   const [ours, theirs] = [typed.split(/[._]/), key.split(/[._]/)];
   if (ours.length !== theirs.length) return false;
   const differing = theirs.flatMap((word, at) => (word === ours[at] ? [] : [[ours[at], word]]));
   const [[given = '', word = ''] = []] = differing;
   const isNear = Math.abs(given.length - word.length) <= 2 && editDistance(given, word) <= 2;
-  return differing.length === 1 && word.length >= 5 && isNear;
+  return differing.length === 1 && word.length >= 5 && given[0] === word[0] && isNear;
 }

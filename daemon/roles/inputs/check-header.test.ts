@@ -82,7 +82,7 @@ describe('a chat template', () => {
 
   test.each([
     [`{# trained #}${TURNS}`, true],
-    [TURNS.replace('{{ m.role }}', '{% generation %}{{ m.role }}{% endgeneration %}'), true],
+    [TURNS.replace('<|turn|>', '{% generation %}<|turn|>{% endgeneration %}'), true],
     [`{{ eos_token }}${TURNS}`, false],
     [`{% if tools %}Tools{% endif %}${TURNS}`, false],
     [`{% if enable_thinking is false %}Off{% endif %}${TURNS}`, false],
@@ -105,6 +105,7 @@ describe('a setting', () => {
     'qwen3.expert_used_count=int:4',
     'qwen3.rope.scaling.type=str:yarn',
     'general.context_length=int:1',
+    'qwen3.ple.eos_token_id=int:1',
     'example.tokens=int:1',
   ])('%s is accepted', (text) => {
     expect(set(text)).toEqual([]);

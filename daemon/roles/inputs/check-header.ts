@@ -8,11 +8,20 @@ import type { OpenTemplate } from '../../core/chat/sample-prompts.ts';
 import type { MetadataEdit } from '../../core/gguf/edit-metadata.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
 import type { Model } from '../../core/models/family.ts';
+import { usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import { findUnknownRules, findUselessSetting } from '../../core/plan/check-settings.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 
-/** @throws FaultError for an override that cannot work */
-export function checkHeader(model: Model, request: ModelRequest, open: OpenTemplate): Notice[] {
+/**
+ * @param files the names of the source's files
+ * @throws FaultError for an override that cannot work
+ */
+export function checkHeader(
+  model: Model,
+  request: ModelRequest,
+  files: readonly string[],
+  open: OpenTemplate,
+): Notice[] {
   const keys = [...model.general, ...model.parameters, ...model.vocabulary];
   const { overrideKv = [], lockedKv = [] } = request.kind === 'quantize' ? request : {};
   const typed = overrideKv.filter((text) => !lockedKv.includes(text)).map(parseKeyOverride);
@@ -25,7 +34,11 @@ export function checkHeader(model: Model, request: ModelRequest, open: OpenTempl
   return [
     ...(released === undefined ? [] : [released.message]),
     ...findUnknownRules(overrides),
-    ...checkChatTemplates([...keys, ...overrides], generatesText, open),
+    ...checkChatTemplates(
+      [...keys, ...overrides],
+      { generatesText, hasOnlyTekken: usesTekken(files) },
+      open,
+    ),
   ];
 }
 
@@ -39,7 +52,8 @@ export function checkEditedHeader(
   const refusal = findUselessSetting(newKeys, before);
   if (refusal !== undefined && !isForced) throw refusal;
   const use = useOf({ general: keys, parameters: [], vocabulary: [] });
-  const ofTemplates = checkChatTemplates(keys, use === 'chat' || use === 'completion', open);
+  const generatesText = use === 'chat' || use === 'completion';
+  const ofTemplates = checkChatTemplates(keys, { generatesText }, open);
   // A faulty template must not stand in the way of another repair.
   const isChanged = changes.some(({ key }) => key.startsWith('tokenizer.chat_template'));
   return [

@@ -48,6 +48,7 @@ import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
 import { withChatTemplate } from '../../core/models/metadata/given-template.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
+import { TEMPLATE_NOTICE } from '../../core/models/vocabulary/tekken.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/source-card.ts';
 import type { Source } from '../../ports/index.ts';
@@ -146,6 +147,7 @@ export async function describeSource(
   const inFiles = merged ? storedInCheckpoint(merged.baseTensors) : found.stored;
   const isChecked = weights.remote === undefined && !ports.skipsWeights;
   const zero = isChecked ? await checkArrived(weights, inFiles, signal) : [];
+  const fileNames = found.checkpoint ? (await source.list()).map(({ file }) => file) : [];
   const notices = [
     ...(source.notices ?? []),
     ...(merged
@@ -155,7 +157,7 @@ export async function describeSource(
     ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
     ...findKeyDefects(model),
-    ...checkHeader(model, request, ports.openTemplate),
+    ...checkHeader(model, request, fileNames, ports.openTemplate),
     ...listEmbedderLimits(model, found.checkpoint),
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
@@ -351,10 +353,13 @@ function statedPreTokenizer(request: ModelRequest): string | undefined {
   return stated?.value.type === 'string' ? stated.value.value : undefined;
 }
 
-/** A user who names the pre-tokenizer has corrected a wrong one. */
+/** A user who names the pre-tokenizer has corrected a wrong one, and one who gives a template a missing one. */
 function isNotOverridden(request: ModelRequest): (notice: Notice) => boolean {
   const isStated = statedPreTokenizer(request) !== undefined;
-  return (notice) => !(isStated && isDefect(notice) && notice.kind === defects.otherPreTokenizer);
+  return (notice) =>
+    notice === TEMPLATE_NOTICE
+      ? givenTemplate(request) === undefined
+      : !(isStated && isDefect(notice) && notice.kind === defects.otherPreTokenizer);
 }
 
 /** A release that is reproduced keeps its name, wherever its source is now. */
