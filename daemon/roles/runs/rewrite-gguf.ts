@@ -17,6 +17,7 @@ import type {
   SplitRequest,
 } from '../../../proto/requests/gguf-requests.ts';
 import type { RunRequest } from '../../../proto/requests/requests.ts';
+import { checkEditedHeader } from '../../core/advice/check-header.ts';
 import { templateOfFile } from '../../core/checkpoint/chat-templates.ts';
 import type { CopiedFile } from '../../core/gguf/copy-plan.ts';
 import {
@@ -30,7 +31,6 @@ import type { GgufPart } from '../../core/gguf/reader.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
-import { checkEditedHeader } from '../inputs/check-header.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';

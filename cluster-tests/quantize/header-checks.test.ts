@@ -1,13 +1,13 @@
 /** Goal: templates and repairs that work are accepted, and the others refused with their cause. Method: small headers. */
 
 import { describe, expect, test } from 'vitest';
-import { noticeText } from '../../../proto/events/notices.ts';
-import { openChatTemplate } from '../../adapters/text/chat-template.ts';
-import { giveSamePrompts } from '../../core/chat/sample-prompts.ts';
-import type { KeyValue } from '../../core/gguf/metadata.ts';
-import { str, strings, u32 } from '../../core/models/key-values.ts';
-import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
-import { checkEditedHeader } from './check-header.ts';
+import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
+import { checkEditedHeader } from '../../daemon/core/advice/check-header.ts';
+import { giveSamePrompts } from '../../daemon/core/chat/sample-prompts.ts';
+import type { KeyValue } from '../../daemon/core/gguf/metadata.ts';
+import { str, strings, u32 } from '../../daemon/core/models/key-values.ts';
+import { parseKeyOverride } from '../../daemon/core/plan/key-overrides.ts';
+import { noticeText } from '../../proto/events/notices.ts';
 
 const KEY = 'tokenizer.chat_template';
 const TURNS = '{% for m in messages %}<|turn|>{{ m.role }}\n{{ m.content }}\n{% endfor %}';

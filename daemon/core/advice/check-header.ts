@@ -2,15 +2,15 @@
 
 import { type Notice, noticeText } from '../../../proto/events/notices.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
-import { isEmbedder, useOf } from '../../core/advice/model-use.ts';
-import { checkChatTemplates } from '../../core/chat/check-template.ts';
-import type { OpenTemplate } from '../../core/chat/sample-prompts.ts';
-import type { MetadataEdit } from '../../core/gguf/edit-metadata.ts';
-import type { KeyValue } from '../../core/gguf/metadata.ts';
-import type { Model } from '../../core/models/family.ts';
-import { usesTekken } from '../../core/models/vocabulary/tekken.ts';
-import { findUnknownRules, findUselessSetting } from '../../core/plan/check-settings.ts';
-import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
+import { checkChatTemplates } from '../chat/check-template.ts';
+import type { OpenTemplate } from '../chat/sample-prompts.ts';
+import type { MetadataEdit } from '../gguf/edit-metadata.ts';
+import type { KeyValue } from '../gguf/metadata.ts';
+import type { Model } from '../models/family.ts';
+import { usesTekken } from '../models/vocabulary/tekken.ts';
+import { findUnknownRules, findUselessSetting } from '../plan/check-settings.ts';
+import { parseKeyOverride } from '../plan/key-overrides.ts';
+import { isEmbedder, useOf } from './model-use.ts';
 
 /**
  * @param files the names of the source's files
