@@ -108,7 +108,7 @@ test.skipIf(whyNoOracle() !== undefined)(
     for (const end of [...KNOWN_END_TOKENS, '<|done|>']) {
       expect(await findEnds(await openWithEnd(end)), end).toContain(END_ID);
     }
-    const unmarked = await openWithEnd('<|done|>', '');
+    const unmarked = await openWithEnd('<|done|>', '{{ m.content }}');
     unmarked.text('generation_config.json', '{}');
     expect(await findEnds(unmarked)).not.toContain(END_ID);
   },

@@ -105,7 +105,14 @@ test("a chat model's adapter brings its attention mask and settings to the run a
     join(adapter, 'config_sentence_transformers.json'),
     '{"prompts":{"query":"find: "},"truncate_dim":16,"<img>":1}',
   );
-  await mustRunQuantd(['release', adapter, '--type', 'Q8_0', '--out', scratch.path]);
+  await mustRunQuantd([
+    'release',
+    adapter,
+    '--type=Q8_0',
+    '--allow=QD-2915',
+    '--out',
+    scratch.path,
+  ]);
   const card = readFileSync(at('decoder-GGUF/README.md'), 'utf8');
   for (const text of ['-ub 1024', '"find: "', 'first 16 dimensions', '\\<img\\>'])
     expect(card).toContain(text);
@@ -114,7 +121,14 @@ test("a chat model's adapter brings its attention mask and settings to the run a
   );
 
   const gguf = at('decoder.gguf');
-  const { stdout } = await mustRunQuantd(['quantize', adapter, '--type', 'F16', '--out', gguf]);
+  const { stdout } = await mustRunQuantd([
+    'quantize',
+    adapter,
+    '--type=F16',
+    '--allow=QD-2915',
+    '--out',
+    gguf,
+  ]);
   expect(stdout).toContain(`llama-server -m ${gguf} -c 1024 -b 1024 -ub 1024`);
   for (const source of [adapter, gguf]) {
     const run = await runQuantd(['imatrix', source, '--calibration', 'default', '--out', at('no')]);

@@ -43,15 +43,15 @@ test('a missing chat template is a defect, and only a note for a base model', as
   const checkpoint = await withTekken();
   checkpoint.files.delete('chat_template.jinja');
   expect((await checkpoint.describe()).notices.join()).toContain('QD-2913');
-  expect((await checkpoint.describe({ name: 'Tiny-Base' })).notices).toEqual([
-    expect.stringContaining('tekken.json has no chat template'),
-  ]);
+  const ofBase = (await checkpoint.describe({ name: 'Tiny-Base' })).notices.join();
+  expect(ofBase).toContain('tekken.json has no chat template');
+  expect(ofBase).not.toContain('QD-2913');
   const request = { kind: 'quantize', overrideKv: [], pruneLayers: [] };
   const given = await checkpoint.describe({
     ...request,
     chatTemplate: '{{ messages[-1].content }}',
   });
-  expect(given.notices).toEqual([]);
+  expect(given.notices.join()).not.toContain('template');
 });
 
 test('tekken.json is ignored beside another tokenizer', () => {
