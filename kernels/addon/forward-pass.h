@@ -286,8 +286,8 @@ class EmbedTask : public ForwardTask {
     if (!wrong.empty()) return wrong;
     request_.factor = fields.Real("factor");
     request_.is_rounded = fields.Has("isRounded") && fields.Truth("isRounded");
-    if (!fields.fits || request_.table.matrices != 1 || request_.table.IsEightBit() ||
-        !request_.table.factors.empty() || request_.table.joined != kNone) {
+    if (!fields.fits || request_.table.matrices != 1 || request_.table.form.has_scales_apart ||
+        request_.table.joined != kNone) {
       return "table or factor does not fit";
     }
     const std::string lost = ReadTokens(fields.Get("tokens"));

@@ -150,6 +150,44 @@ class Files {
   std::map<std::string, MappedFile*> by_path_;
 };
 
+// One for each of the weight's factors; none unless it is FP8.
+std::vector<FactorGrid> ReadGrids(const Kernels& kernels, const Files& files,
+                                  const WeightSpec& weight) {
+  std::vector<FactorGrid> grids;
+  if (!weight.IsEightBit()) return grids;
+  const size_t across = CeilDivide(weight.StoredColumnCount(), weight.block_columns);
+  for (const FactorsSpec& spec : weight.factors) {
+    FactorGrid& grid = grids.emplace_back(FactorGrid{weight.block_rows, weight.block_columns, across, {}});
+    grid.factors.resize(CountFactors(weight, spec));
+    ReadGrid(kernels, weight.factor_type, files.Of(spec.path).At(spec.offset), grid);
+  }
+  return grids;
+}
+
+// The piece that starts at this row of the weight.
+StoredRows StoredOf(const Files& files, const WeightSpec& spec, const std::vector<FactorGrid>& grids,
+                    const PieceSpec& piece, size_t row) {
+  const uint8_t* const bytes = files.Of(piece.path).At(piece.offset);
+  StoredRows stored = {spec.Coding(row), piece.rows, bytes, nullptr, nullptr, 0};
+  if (spec.factors.empty()) return stored;
+  const auto is_before = [](size_t at, const FactorsSpec& other) { return at < other.first; };
+  const auto own = std::upper_bound(spec.factors.begin(), spec.factors.end(), row, is_before) - 1;
+  if (spec.IsEightBit()) {
+    stored.grid = grids.data() + (own - spec.factors.begin());
+    stored.grid_row = spec.stride == 0
+                          ? row - own->first
+                          : spec.start + row / spec.rows * spec.stride + row % spec.rows;
+  } else {
+    const size_t before = (row - own->first) * stored.coding.ScaleBytes();
+    stored.scales = files.Of(own->path).At(own->offset + before);
+    const auto bytes_of = [&](auto at) { return files.Of(at->path).At(at->offset); };
+    if (const size_t count = spec.form.TensorScaleCount(); count > 0) {
+      stored.tensor_scale = ReadTensorScale(spec.form, bytes_of(own + 1), bytes_of(own + count));
+    }
+  }
+  return stored;
+}
+
 }  // namespace
 
 void WidenRows(const Kernels& kernels, const ForwardKernels& forward, const StoredRows& stored,
@@ -243,14 +281,11 @@ class WeightLoader {
     loaded.kernels_ = &kernels_;
     loaded.forward_ = &forward_;
     if (widens) loaded.values_.resize(spec.rows * spec.matrices * spec.columns);
-    if (spec.IsEightBit()) {
-      for (const FactorsSpec& factors : spec.factors)
-        loaded.grids_.push_back(GridOf(spec, factors));
-    }
+    loaded.grids_ = ReadGrids(kernels_, files_, spec);
     const size_t rows_per_work_item = std::max<size_t>(1, kWorkItemBytes / loaded.row_bytes);
     size_t row = 0;
     for (const PieceSpec& piece : spec.pieces) {
-      const StoredRows stored = StoredOf(index, piece, row);
+      const StoredRows stored = StoredOf(files_, spec, loaded.grids_, piece, row);
       for (size_t done = 0; done < piece.rows; done += rows_per_work_item) {
         work_items_.push_back({index, row + done, std::min(rows_per_work_item, piece.rows - done),
                                stored, done, &files_.Of(piece.path), piece.offset});
@@ -259,38 +294,6 @@ class WeightLoader {
       loaded.stored_.push_back(stored);
       row += piece.rows;
     }
-  }
-
-  FactorGrid GridOf(const WeightSpec& weight, const FactorsSpec& spec) const {
-    const size_t across = CeilDivide(weight.StoredColumnCount(), weight.block_columns);
-    FactorGrid grid = {weight.block_rows, weight.block_columns, across, {}};
-    grid.factors.resize(CountFactors(weight, spec));
-    ReadGrid(kernels_, weight.factor_type, files_.Of(spec.path).At(spec.offset), grid);
-    return grid;
-  }
-
-  // The piece that starts at this row of the weight.
-  StoredRows StoredOf(size_t index, const PieceSpec& piece, size_t row) const {
-    const WeightSpec& spec = layer_.weights[index];
-    const uint8_t* const bytes = files_.Of(piece.path).At(piece.offset);
-    StoredRows stored = {spec.Coding(row), piece.rows, bytes, nullptr, nullptr, 0};
-    if (spec.factors.empty()) return stored;
-    const auto is_before = [](size_t at, const FactorsSpec& other) { return at < other.first; };
-    const auto own = std::upper_bound(spec.factors.begin(), spec.factors.end(), row, is_before) - 1;
-    if (spec.IsEightBit()) {
-      stored.grid = into_.weights[index].grids_.data() + (own - spec.factors.begin());
-      stored.grid_row = spec.stride == 0
-                            ? row - own->first
-                            : spec.start + row / spec.rows * spec.stride + row % spec.rows;
-    } else {
-      const size_t before = (row - own->first) * stored.coding.ScaleBytes();
-      stored.scales = files_.Of(own->path).At(own->offset + before);
-      const auto bytes_of = [&](auto at) { return files_.Of(at->path).At(at->offset); };
-      if (const size_t count = spec.form.TensorScaleCount(); count > 0) {
-        stored.tensor_scale = ReadTensorScale(spec.form, bytes_of(own + 1), bytes_of(own + count));
-      }
-    }
-    return stored;
   }
 
   bool IsDecoded(const WorkItem& work_item) const {
@@ -382,12 +385,13 @@ LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const Forwa
   Files files(owned);
   reply.file = files.Map({table}, reply.weight, reply.piece);
   if (reply.file.error != 0) return reply;
+  const std::vector<FactorGrid> grids = ReadGrids(kernels, files, table);
   std::vector<size_t> ends;
   std::vector<StoredRows> pieces;
   for (const PieceSpec& piece : table.pieces) {
-    ends.push_back((ends.empty() ? 0 : ends.back()) + piece.rows);
-    pieces.push_back({table.Coding(), piece.rows, files.Of(piece.path).At(piece.offset), nullptr,
-                      nullptr, 0});
+    const size_t first = ends.empty() ? 0 : ends.back();
+    ends.push_back(first + piece.rows);
+    pieces.push_back(StoredOf(files, table, grids, piece, first));
   }
   // The piece of a row of the table, and its place there.
   const auto find = [&](size_t row) {
