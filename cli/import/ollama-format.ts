@@ -18,11 +18,19 @@ const NEMOTRON = ['nemotron-3-nano', 'nemotron-3.5-nano'].map((name) => ({
   parser: name,
 }));
 
-/** Ollama's built-in formats, which unlike our template support tools and thinking. */
+/** Ollama's built-in formats, which unlike our template support tools and thinking. The older comes first. */
 const renderers = new Map<string, readonly ModelSettings[]>([
   ['gemma4', ['gemma4-large', 'gemma4-small'].map((renderer) => ({ renderer, parser: 'gemma4' }))],
   ['qwen35', [{ renderer: 'qwen3.5', parser: 'qwen3.5' }]],
   ['qwen35moe', [{ renderer: 'qwen3.5', parser: 'qwen3.5' }]],
+  [
+    'qwen4exp',
+    [
+      { renderer: 'qwen3.8', parser: 'qwen3.5' },
+      { renderer: 'qwen4', parser: 'qwen4' },
+    ],
+  ],
+  ['muse-glimmer', ['glimmer', 'glimmer-1.5'].map((renderer) => ({ renderer, parser: 'glimmer' }))],
   ['nemotron_h', NEMOTRON],
   ['nemotron_h_moe', NEMOTRON],
 ]);
@@ -126,17 +134,18 @@ export async function chooseFormat(
 
 function* listCandidates(
   architecture: string,
-  { delimiters, stops, hasEfficientEffort }: ChatFormat,
+  { delimiters, stops, hasNewerFormat }: ChatFormat,
   mayUseJinja: boolean,
 ): Generator<Candidate> {
   const parameters = { stop: stops };
   // A template or a parser would turn Jinja off.
   if (mayUseJinja) yield { format: 'jinja', settings: { parameters } };
   const builtIn = renderers.get(architecture) ?? [];
-  // Nemotron's formats agree on plain chats. Ollama knows Cascade 3 by its template, unless we name a format.
-  if (builtIn === NEMOTRON && !hasEfficientEffort)
+  // Ollama knows Cascade 3, which differs only in tool results, by its template, unless we name a format.
+  if (builtIn === NEMOTRON && !hasNewerFormat)
     yield { format: 'renderer', settings: { parameters } };
-  for (const renderer of hasEfficientEffort ? builtIn.toReversed() : builtIn)
+  // The two formats of an architecture may agree on plain chats, so the likelier one is tried first.
+  for (const renderer of hasNewerFormat ? builtIn.toReversed() : builtIn)
     yield { format: 'renderer', settings: { ...renderer, parameters } };
   if (delimiters)
     yield { format: 'template', settings: { template: goTemplate(delimiters), parameters } };

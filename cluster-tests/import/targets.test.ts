@@ -45,7 +45,7 @@ async function add(
     architecture = 'llama',
     weights = 'first',
     hasDate = false,
-    hasEfficientEffort = false,
+    hasNewerFormat = false,
     types = ['Q8_0'],
   } = {},
 ) {
@@ -53,7 +53,7 @@ async function add(
   const chat = {
     ...inferChatFormat((messages) => template(messages), tokens),
     hasDate,
-    hasEfficientEffort,
+    hasNewerFormat,
   };
   const paths = [write('m.gguf', weights)];
   const notes: string[] = [];
@@ -113,12 +113,26 @@ describe('Ollama 0.30 to 0.33', () => {
     ['Nemotron 3 or Cascade 3, by its own choice,', prefixed('3.5'), plain, false, undefined],
     ['Nemotron 3.5', prefixed('3.5'), prefixed('3.5'), false, 'nemotron-3.5-nano'],
     ['Nemotron 3.5, if both formats fit,', plain, plain, true, 'nemotron-3.5-nano'],
-  ])('gives %s its own format', async (_, newer, template, hasEfficientEffort, renderer) => {
+  ])('gives %s its own format', async (_, newer, template, hasNewerFormat, renderer) => {
     mock.reset({ forced: { 'nemotron-3-nano': plain, 'nemotron-3.5-nano': newer } });
-    await add(await open(), template, { architecture: 'nemotron_h_moe', hasEfficientEffort });
+    await add(await open(), template, { architecture: 'nemotron_h_moe', hasNewerFormat });
     const made = mock.models.get('m');
     expect([made?.renderer, made?.parser]).toEqual([renderer, renderer]);
   });
+
+  test.each([
+    ['qwen4exp', true, 'qwen4', 'qwen4'],
+    ['qwen4exp', false, 'qwen3.8', 'qwen3.5'],
+    ['muse-glimmer', true, 'glimmer-1.5', 'glimmer'],
+  ])(
+    'falls back to a built-in format for %s (newer: %s)',
+    async (architecture, hasNewerFormat, renderer, parser) => {
+      const fitting = { 'qwen3.8': plain, qwen4: plain, glimmer: plain, 'glimmer-1.5': plain };
+      mock.reset({ forced: { unfit: numbered, ...fitting } });
+      await add(await open(), plain, { architecture, hasNewerFormat });
+      expect(mock.models.get('m')).toMatchObject({ renderer, parser });
+    },
+  );
 
   test('names a type that it cannot read', async () => {
     mock.reset({ createError: 'tensor size overflow' });

@@ -32,8 +32,8 @@ export interface ChatFormat {
   readonly stops: readonly string[];
   /** Whether the template asks for the date. */
   readonly hasDate?: boolean;
-  /** Whether it has the reasoning effort `efficient`, which Nemotron 3.5 has added to the format of Nemotron 3. */
-  readonly hasEfficientEffort?: boolean;
+  /** Whether it is the newer of two models that share an architecture: Nemotron 3.5, Muse Glimmer 1.5 or Qwen4. */
+  readonly hasNewerFormat?: boolean;
 }
 
 export interface GgufModelReport {

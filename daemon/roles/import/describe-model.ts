@@ -19,6 +19,9 @@ import type { RunPorts } from '../runs/run-ports.ts';
 
 type Ports = Pick<RunPorts, 'openSource' | 'openTemplate'>;
 
+// What Nemotron 3.5 and Muse Glimmer 1.5 have added to their templates.
+const NEWER_TEMPLATE = /reasoning effort: efficient|reasoning_effort_map/;
+
 /**
  * @param path absolute: a GGUF, or any part of a split one
  * @returns undefined for a checkpoint
@@ -77,9 +80,10 @@ function describeMetadata(
     const render: RenderChat = (messages, add_generation_prompt) =>
       template.render(messages, { add_generation_prompt });
     const hasDate = chatTemplate.includes('strftime_now');
-    const hasEfficientEffort = chatTemplate.includes('reasoning effort: efficient');
+    const hasNewerFormat =
+      NEWER_TEMPLATE.test(chatTemplate) || values.get('tokenizer.ggml.pre')?.value === 'qwen4';
     const format = inferChatFormat(render, readChatTokens(values));
-    return { ...model, chat: { ...format, hasDate, hasEfficientEffort } };
+    return { ...model, chat: { ...format, hasDate, hasNewerFormat } };
   } catch (error) {
     if (!(error instanceof FaultError)) throw error;
     return { ...model, templateError: error.detail.why ?? error.kind.what };
