@@ -1,5 +1,5 @@
 /**
- * Goal: the mmproj files of Gemma 3, Mistral 3, Qwen2.5-VL and LFM2-VL are right, and are made only on request.
+ * Goal: the mmproj files of Gemma 3, Mistral 3, Qwen2.5-VL, LFM2-VL, Muse Glimmer and Inkling 2 are right, and are made only on request.
  * Method: listings of llama.cpp's converter, a plain merge of adapters, and llama-mtmd-cli.
  *
  * @module-tag long
@@ -92,6 +92,47 @@ describe.each([GEMMA, MISTRAL, QWEN, LFM])('%s', (name) => {
     const options = ['--jinja', '--no-warmup', '-n', '1', '-t', '1'];
     const { status, stderr } = spawnSync(program, [...files, ...prompt, ...options]);
     expect(status, String(stderr)).toBe(0);
+  });
+});
+
+describe('encoders that our llama.cpp cannot load', () => {
+  const [GLIMMER, INKLING] = ['muse-glimmer-15', 'inkling2'];
+  const readListing = (name: string, type: string) =>
+    readJsonFile(join(published, name), `mmproj-official-${type}.json`);
+
+  test.each([GLIMMER, 'muse-glimmer-vision', INKLING])('%s matches its listings', async (name) => {
+    for (const type of ['F16', 'BF16', 'Q8_0']) {
+      const [ours, listing] = [
+        await listEncoder(join(published, name), type),
+        readListing(name, type),
+      ];
+      expect(differences(ours, listing), type).toEqual([]);
+      expect(Object.keys(ours.keys)).toEqual(Object.keys(listing.keys));
+    }
+  });
+
+  test('Inkling 2 may have the config that transformers 5 saves', async () => {
+    const config = readJsonFile(join(published, INKLING), 'config-5.json');
+    const folder = writeFiles(copyModel(INKLING, newPath(INKLING)), { 'config.json': config });
+    expect(differences(await listEncoder(folder), readListing(INKLING, 'F16'))).toEqual([]);
+  });
+
+  test.each<[string, string, object]>([
+    [GLIMMER, 'video_compression_ratio', { video_compression_ratio: 1 }],
+    [GLIMMER, 'video_compression_ratio', { use_ij_pos_encoding: false }],
+    [GLIMMER, 'layer_types', { layer_types: ['full_attention', 'full_attention'] }],
+    [INKLING, 'num_channels', { num_channels: 1 }],
+    [INKLING, 'hidden_act', { hidden_act: 'silu' }],
+    [INKLING, 'rope_type', { rope_parameters: { rope_type: 'default' } }],
+    [INKLING, 'rope_theta', { rope_parameters: { rope_type: 'axial', rope_theta: 100 } }],
+  ])('%s is refused because of %s', async (name, key, vision) => {
+    const run = await runQuantd([
+      'mmproj',
+      withConfig(name, {}, vision),
+      '--out',
+      newPath('no.gguf'),
+    ]);
+    expect(run.stderr).toMatch(new RegExp(`QD-2307.*${key}`, 's'));
   });
 });
 

@@ -59,17 +59,21 @@ export function size(
 export function demand(config: ConfigReader, fixed: Readonly<Record<string, Json>>): void {
   for (const [key, value] of Object.entries(fixed)) {
     if (!config.has(key) || config.values[key] === value) continue;
-    const why = `llama.cpp runs the encoder with this set to ${value}`;
-    throw new FaultError(modelFaults.unsupportedConfig, {
-      file: config.file,
-      key,
-      why,
-      hint: 'llama.cpp cannot run this encoder: convert only the text model, with --mmproj none',
-      remedies: [
-        step('use a text-only version of the model, since llama.cpp cannot run this encoder'),
-      ],
-    });
+    refuseEncoder(config, key, `llama.cpp runs the encoder with this set to ${value}`);
   }
+}
+
+/** @throws FaultError QD-2307 */
+export function refuseEncoder({ file }: ConfigReader, key: string, why: string): never {
+  throw new FaultError(modelFaults.unsupportedConfig, {
+    file,
+    key,
+    why,
+    hint: 'llama.cpp cannot run this encoder: convert only the text model, with --mmproj none',
+    remedies: [
+      step('use a text-only version of the model, since llama.cpp cannot run this encoder'),
+    ],
+  });
 }
 
 export function matrix(

@@ -86,11 +86,15 @@ export function matchEncoder(
   return { ...matched, shape: clipShape, vocabulary: [] };
 }
 
+/** Where llama.cpp's converter names the newer projectors. */
+export const VISION_PROJECTOR = 'clip.vision.projector_type';
+
 /** Returns the first keys, in the order of llama.cpp's own converter. */
 export function visionKeys(
   projector: string,
   sizes: VisionSizes,
   processor: ConfigReader,
+  projectorKey = 'clip.projector_type',
 ): KeyValue[] {
   return [
     bool('clip.has_vision_encoder', true),
@@ -103,7 +107,7 @@ export function visionKeys(
     u32('clip.vision.attention.head_count', sizes.heads),
     colours(processor, 'image_mean'),
     colours(processor, 'image_std'),
-    str('clip.projector_type', projector),
+    str(projectorKey, projector),
   ];
 }
 

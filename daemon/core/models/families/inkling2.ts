@@ -8,6 +8,7 @@
 import { ConfigReader } from '../../checkpoint/config.ts';
 import { inklingLayout } from '../../checkpoint/normalize/inkling2.ts';
 import type { Spellings } from '../../checkpoint/normalize/saved-forms.ts';
+import { describeInklingEncoder } from '../encoders/inkling2.ts';
 import type { Visit } from '../forward/visits.ts';
 import type { Register, TensorName } from '../forward.ts';
 import { u32 } from '../key-values.ts';
@@ -366,6 +367,7 @@ export const inkling2 = defineFamily({
   config: publishedConfig,
   hparams,
   vocabulary,
+  encoders: describeInklingEncoder,
   embed(l, h) {
     embeddingRows(l, h, HIDDEN);
     l.ops.leave(l.norm('model.embed_norm', 'token_embd_norm', { into: HIDDEN }));

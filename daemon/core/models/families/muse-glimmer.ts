@@ -1,5 +1,6 @@
 /** Muse Glimmer; the text part. Only layers with a sliding window have RoPE, and a gate follows attention. */
 
+import { describeGlimmerEncoder } from '../encoders/muse-glimmer.ts';
 import type { Register } from '../forward.ts';
 import { attend, outputGates, projectHeads } from '../kit/attention.ts';
 import { epsilon, headDim, sizes } from '../kit/decoder-hparams.ts';
@@ -75,6 +76,7 @@ export const museGlimmer = defineFamily({
   lora: { applied: [...matrices.dense, 'attn_gate'], embedding: 'normalized' },
   hparams,
   hasZeroCenteredNorms: true,
+  encoders: describeGlimmerEncoder,
   embed(l, h) {
     l.ops.norm(HIDDEN, embeddingRows(l, h, 'embedded'), { epsilon: h.epsilon });
     l.ops.leave(HIDDEN);
