@@ -30,6 +30,10 @@ const toleranceOf = (name: string): number => (name === 'spark25' ? 2e-3 : 2e-4)
 const UNLISTED = {
   'Gemma4AssistantForCausalLM gemma4-assistant': 'a draft head has no logits without its model',
   'GraniteMoeHybridForCausalLM granitemoe': 'granite4-h has the same modules',
+  'Qwen4ExpForConditionalGeneration qwen4exp':
+    'without an n-gram table, it has a part of the modules of qwen4-exp',
+  'Qwen4ForConditionalGeneration qwen4exp':
+    'it has the streams of qwen4-exp, and the MLP of qwen35',
 };
 
 const OTHER_LAYOUT = 'stores it in another layout';

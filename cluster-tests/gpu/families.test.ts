@@ -21,10 +21,10 @@ const FAMILIES = [
   ...['granite', 'granite-moe', 'granite4', 'granite4-h', 'granite4-h-dense'],
   ...['gemma3', 'gemma4-dense', 'gemma4-moe-vision', 'gemma4-e-unused-kv', 'gemma4-unified'],
   ...['qwen2', 'qwen3', 'qwen3-fp8', 'qwen3-moe', 'qwen3-vl-moe', 'qwen3-next'],
-  ...['qwen35', 'qwen35-moe', 'qwen4-exp'],
+  ...['qwen35', 'qwen35-moe', 'qwen4-exp', 'qwen4-moe', 'qwen4-dense'],
 ];
 // Together with the enlarged Granite, they have dense layers, experts, and both kinds of recurrence.
-const USUAL_FAMILIES = ['granite4-h', 'gemma4-moe-vision', 'qwen4-exp'];
+const USUAL_FAMILIES = ['granite4-h', 'gemma4-moe-vision', 'qwen4-moe'];
 const SMALL_BYTES = 12 << 20;
 
 const MACHINES = {

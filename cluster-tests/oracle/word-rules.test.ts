@@ -39,7 +39,7 @@ describe.skipIf(whyNoOracle() !== undefined)('pre-tokenization', () => {
   });
 
   test.for([...byteRules.keys()])('matches llama.cpp for %s', async (name, { skip }) => {
-    if (name === 'inkling2') {
+    if (['inkling2', 'qwen4'].includes(name)) {
       console.log(`${name}: skipped, because our llama.cpp does not know this pre-tokenizer`);
       skip();
     }

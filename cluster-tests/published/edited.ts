@@ -27,7 +27,7 @@ export interface Stored {
 
 const WEIGHTS = 'model.safetensors';
 // What transformers 5 saves.
-const SAVED = /^(?!golden|official|ids-|.*-4\.json|\d_\w+$)/;
+const SAVED = /^(?!golden|official|ids-|.*-4\.json|\d_\w+$|tokenizer-compat$)/;
 
 /** @param overlay a folder whose files replace the model's */
 export async function openPublished(name: string, overlay?: string): Promise<Edited> {

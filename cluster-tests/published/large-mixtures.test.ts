@@ -113,6 +113,14 @@ test('tensors without imatrix data get Q8_0 in a 2-bit file, unless a type is gi
   expect(raised).toEqual([expect.stringContaining('Q8_0')]);
 });
 
+test('an unknown class is reported before a quantization that quantd cannot read', async () => {
+  const model = await openPublished('deepseek4');
+  model.tensors.set('x.qweight', { dtype: 'I32', shape: [1, 1], bytes: new Uint8Array(4) });
+  await expect(model.describe()).rejects.toThrow('QD-2226');
+  model.edit('config.json', (config) => ({ ...config, architectures: ['DeepseekV41ForCausalLM'] }));
+  await expect(model.describe()).rejects.toThrow('QD-2301');
+});
+
 describe('tiktoken.model', () => {
   const lines = (...tokens: string[]): string =>
     tokens.map((token, rank) => `${btoa(token)} ${rank}\n`).join('');
@@ -124,7 +132,11 @@ describe('tiktoken.model', () => {
   });
 
   test("derives each token's merge, if any, from lower-ranked tokens", () => {
-    const { model } = ofTiktoken(lines('a', 'b', ' ', 'b ', 'ab', 'ab ', 'aaa', 'aa'), {});
+    const { model } = ofTiktoken(
+      lines('a', 'b', ' ', 'b ', 'ab', 'ab ', 'aaa', 'aa'),
+      'kimi-k2',
+      () => [],
+    );
     expect(model).toMatchObject({ merges: ['b Ġ', 'a b', 'a bĠ', 'a a'] });
   });
 
@@ -134,6 +146,6 @@ describe('tiktoken.model', () => {
     ['a long token', lines('a'.repeat(600))],
     ['a Git LFS pointer', 'version https://git-lfs.github.com/spec/v1\n'],
   ])('with %s is refused', (_, text) => {
-    expect(() => ofTiktoken(text, {})).toThrow('QD-2401');
+    expect(() => ofTiktoken(text, 'kimi-k2', () => [])).toThrow('QD-2401');
   });
 });

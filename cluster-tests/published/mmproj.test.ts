@@ -70,7 +70,7 @@ test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
   },
 );
 
-test.each(['qwen3-vl', 'qwen35', 'qwen35-moe', 'qwen4-exp'])(
+test.each(['qwen3-vl', 'qwen35', 'qwen35-moe', 'qwen4-exp', 'qwen4-moe', 'qwen4-dense'])(
   'converting the vision encoder of %s matches llama.cpp',
   async (name) => {
     for (const type of ['F16', 'BF16']) {

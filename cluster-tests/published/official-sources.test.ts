@@ -23,8 +23,9 @@ import { sampleEvery } from '../support/soak.ts';
 import { published } from './families.ts';
 import type { Listing } from './listing.ts';
 
-// Whole models are large: real-model.test.ts, real-experts.test.ts. Our llama.cpp does not know Inkling 2.
-const tiny = readdirSync(published).filter((name) => !/^(?:SmolLM2|granite-3|inkling2)/.test(name));
+// Whole models are large: real-model.test.ts, real-experts.test.ts. Our llama.cpp is older than the others.
+const SKIPPED = /^(?:SmolLM2|granite-3|inkling2|qwen4-(?:moe|dense)|muse-glimmer-)/;
+const tiny = readdirSync(published).filter((name) => !SKIPPED.test(name));
 const listings = tiny
   .flatMap((name) =>
     ['official.json', 'official-BF16.json', 'mmproj-official-F16.json'].map((file) =>

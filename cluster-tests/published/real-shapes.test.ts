@@ -13,7 +13,7 @@ import type { RunEstimate } from '../../proto/events/estimate.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import { type Content, writeSparseModel } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
-import { isSoak, sampleCases } from '../support/soak.ts';
+import { isLeftToSoak, isSoak, sampleCases } from '../support/soak.ts';
 import { openPublished } from './edited.ts';
 import { tekkenOf } from './tekken.ts';
 
@@ -60,6 +60,7 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'Qwen3.5-35B-A3B': 21.7,
   'Qwen3.6-27B': 16.82,
   'Qwen3.8-Flash-Next': 121,
+  'Qwen4-35B-A3B': 36.02,
   'Spark-X2.5-4B': 2.6,
 };
 const WIDE_MODEL = 'Qwen3-32B';
@@ -113,6 +114,22 @@ test.each(sampleCases(models, usualModels))(
     expect(faults.filter(({ code }) => code !== NOT_ENOUGH_DISK)).toEqual([]);
   },
 );
+
+test("Qwen4's n-gram table counts neither against a gaming PC, nor against the memory of a run", async () => {
+  const source = await sparseModel('Qwen4-35B-A3B', 'marked weights');
+  const memory = ['--vram', '12GB', '--fits', '12GB', '--json'];
+  const [answer] = parseEvents(await mustRunQuantd(['choose', source, ...memory, '--no-times']));
+  const { best } = answer as unknown as ChoiceReport;
+  expect(best?.ftype).toBe('Q4_K_M');
+  // The size of llama-quantize's file is 34,396 MiB.
+  expect((best?.bytes ?? 0) / 2 ** 20 / 34_396).toBeCloseTo(1, 2);
+  if (isLeftToSoak("the plan of Qwen4's --best")) return;
+  // The table has 38 GiB.
+  const plan = await runQuantd(['plan', source, '--best', ...memory, '--ram', '4GiB', '--solo']);
+  const estimate = parseEvents(plan).find(({ type }) => type === 'estimate');
+  const { faults } = estimate as unknown as RunEstimate;
+  expect(faults.filter(({ code }) => code !== NOT_ENOUGH_DISK)).toEqual([]);
+});
 
 test('DeepSeek V3.2 is reported as unsupported', async () => {
   const { code, stderr } = await runQuantd([

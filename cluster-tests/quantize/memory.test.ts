@@ -11,9 +11,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { writeLargeTable } from '../qwen4/large-table.ts';
 import { makeMemoryGroup, whyNoMemoryGroups } from '../support/cgroups.ts';
 import { writeSparseCheckpoint } from '../support/checkpoints/generate.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const LIMIT_BYTES = 512 * 1024 * 1024;
@@ -46,17 +48,15 @@ function anonymousBytes(pid: number): number {
   }, 0);
 }
 
-test('quantizes a 4 GB model in 512 MiB of memory', { timeout: 300_000 }, async () => {
-  const source = join(scratch.path, 'source');
-  const bytes = await writeSparseCheckpoint(source, SOURCE_BYTES);
-  expect(bytes).toBeGreaterThan(3.5e9);
+/** @returns the last event */
+async function quantizeWithinLimit(source: string, ...options: string[]) {
   const why = whyNoMemoryGroups();
   const group = why === undefined ? makeMemoryGroup(LIMIT_BYTES) : undefined;
   if (why !== undefined) console.log(`resident memory is sampled instead: ${why}`);
   const [command = '', ...args] = [
     ...(group?.prefix ?? []),
-    ...[process.execPath, 'cli/quantd', 'quantize', source, '--type', 'Q4_0', '--json'],
-    ...['--out', join(scratch.path, 'out'), '--name', 'big', '--solo'],
+    ...[process.execPath, 'cli/quantd', 'quantize', source, ...options, '--json'],
+    ...['--out', `${source}-out`, '--name', 'big', '--solo'],
   ];
   const run = spawn(command, args, {
     cwd: root,
@@ -76,8 +76,6 @@ test('quantizes a 4 GB model in 512 MiB of memory', { timeout: 300_000 }, async 
 
   expect(code).toBe(0);
   const done = JSON.parse(output.trim().split('\n').at(-1) ?? '{}') as Record<string, number>;
-  expect(done['sourceBytesRead']).toBe(done['sourceBytes']);
-  expect(done['sourceBytesRead']).toBeGreaterThan(3.5e9);
   expect(sampledPeak).toBeGreaterThan(0);
   expect(sampledPeak).toBeLessThan(LIMIT_BYTES);
   const place = group === undefined ? 'sampled' : `control group v${group.version}`;
@@ -90,4 +88,26 @@ test('quantizes a 4 GB model in 512 MiB of memory', { timeout: 300_000 }, async 
     expect(group.peakBytes()).toBeLessThanOrEqual(LIMIT_BYTES);
     await group.remove();
   }
+  return done;
+}
+
+test('quantizes a 4 GB model in 512 MiB of memory', { timeout: 300_000 }, async () => {
+  const source = join(scratch.path, 'source');
+  const bytes = await writeSparseCheckpoint(source, SOURCE_BYTES);
+  expect(bytes).toBeGreaterThan(3.5e9);
+  const done = await quantizeWithinLimit(source, '--type', 'Q4_0');
+  expect(done['sourceBytesRead']).toBe(done['sourceBytes']);
+  expect(done['sourceBytesRead']).toBeGreaterThan(3.5e9);
 });
+
+soakTest(
+  "--best does not hold Qwen4's n-gram table in memory",
+  async () => {
+    // Even in four bits it exceeds the limit.
+    const source = await writeLargeTable(scratch.path, 4 * LIMIT_BYTES);
+    const text = ['--chunks', '2', '--ctx', '16', '--score-chunks', '1'];
+    const done = await quantizeWithinLimit(source, '--best', '--type', 'Q4_K_M', ...text);
+    expect(done['sourceBytes']).toBeGreaterThan(4 * LIMIT_BYTES);
+  },
+  900_000,
+);

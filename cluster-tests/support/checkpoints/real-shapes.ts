@@ -30,7 +30,7 @@ const SHARD_BYTES = 8e9;
 // quantd takes long runs of zeros for an incomplete download, and looks for them at this interval.
 const PROBE_BYTES = 32 << 20;
 const TOKENIZER_FILES =
-  /^(tokenizer|tokenizer_config|tiktoken|chat_template|(pre)?processor_config)\.\w+$/;
+  /^(tokenizer-compat\/)?(tokenizer|tokenizer_config|tiktoken|chat_template|(pre)?processor_config)\.\w+$/;
 
 interface ListedTensor {
   readonly name: string;
@@ -83,7 +83,7 @@ async function readTokenizer({ settings }: Listing): Promise<SmallFiles> {
   if (fixture === 'tekken') return {};
   const from = join(fixtures, 'published', fixture);
   const files: Record<string, Uint8Array> = {};
-  for (const file of await readdir(from)) {
+  for (const file of await readdir(from, { recursive: true })) {
     if (TOKENIZER_FILES.test(file)) files[file] = await readFile(join(from, file));
   }
   return files;

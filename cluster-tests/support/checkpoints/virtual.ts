@@ -6,7 +6,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Layout } from './layouts.ts';
 import { seededRandom } from './random.ts';
 import { RepeatedWeights } from './repeated-weights.ts';
@@ -109,7 +109,10 @@ export function* readChunks({ bytes, read }: Content): Generator<Uint8Array> {
 
 export async function writeSmallFiles(directory: string, files: SmallFiles): Promise<void> {
   await mkdir(directory, { recursive: true });
-  for (const [file, data] of Object.entries(files)) await writeFile(join(directory, file), data);
+  for (const [file, data] of Object.entries(files)) {
+    await mkdir(dirname(join(directory, file)), { recursive: true });
+    await writeFile(join(directory, file), data);
+  }
 }
 
 export async function writeVirtual(

@@ -54,6 +54,11 @@ const EMBEDDER_FILES = [
   '3_Dense/config.json',
   '3_Dense/model.safetensors',
 ];
+// These are looked for only if the top has no tokenizer.json.
+const COMPAT_FILES = [
+  ...['tokenizer.json', 'tokenizer_config.json', 'special_tokens_map.json', 'added_tokens.json'],
+  ...['chat_template.jinja', 'chat_template.json'],
+].map((name) => `tokenizer-compat/${name}`);
 const PYTORCH_INDEX = 'pytorch_model.bin.index.json';
 const PART = /^(.*-)(\d{5})(-of-(\d{5})\.gguf)$/;
 // The hub lists the files of a gated repository to everybody, but not their digests.
@@ -118,6 +123,7 @@ export async function listByNames(
   await ask(named === undefined ? USUAL_FILES : partsOfName(named));
   const has = (name: string): boolean => files.has(prefix + name);
   if (has('modules.json')) await ask(EMBEDDER_FILES);
+  if (has('config.json') && !has('tokenizer.json')) await ask(COMPAT_FILES);
   const hasWeights = has('model.safetensors') || has(INDEX_FILE);
   if (has('config.json') && !hasWeights) await ask(['pytorch_model.bin', PYTORCH_INDEX]);
   const index = files.get(prefix + INDEX_FILE) ?? files.get(prefix + PYTORCH_INDEX);

@@ -35,10 +35,10 @@ import { PlacedRanges } from './placed-ranges.ts';
 // Of these files only the header is downloaded before there is a plan; all others are small, Dense modules too.
 const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
 // Deeper folders have the same model for other programs (onnx/, original/) or files of its training, except for
-// what sentence-transformers does with it (1_Pooling/, 2_Dense/); .gitattributes and the like belong to tools
-// that manage a repository.
+// what sentence-transformers does with it (1_Pooling/, 2_Dense/) and Qwen4's tokenizer; .gitattributes and the
+// like belong to tools that manage a repository.
 const CHECKPOINT_FILE =
-  /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
+  /^(?:(?:tokenizer-compat\/)?(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
 const TOP_WEIGHTS = /^(?:[^/]+\.safetensors|(?:pytorch|adapter)_model[^/]*\.bin)$/;
 const SAVED_FILE = /\/(?:(?:adapter_)?config\.json|[^/]+\.(?:safetensors|bin|gguf))$/;
 

@@ -126,25 +126,31 @@ export function openUnlinked(): number {
 }
 
 /**
- * Cuts a computed table, which may have gigabytes, down to the rows of these tokens. Other tables stay as they are.
+ * Cuts a table with computed pieces, which may have gigabytes, down to the rows of these tokens. Other tables stay as
+ * they are.
  * @returns also the row of each token
  */
 export function selectRows(
   table: PlacedWeight,
   tokens: Int32Array,
 ): { selected: PlacedWeight; rows: Int32Array } {
-  const pieces = table.pieces.filter((piece) => 'read' in piece);
-  const [first] = pieces;
-  if (first === undefined || pieces.length < table.pieces.length) {
-    return { selected: table, rows: tokens };
-  }
-  const bytes = first.bytes / first.rows;
-  const selectRow = (token: number): ComputedPiece => {
+  const { pieces } = table;
+  const computed = pieces.filter((piece) => 'read' in piece).find(({ rows }) => rows > 0);
+  if (computed === undefined) return { selected: table, rows: tokens };
+  const bytes = computed.bytes / computed.rows;
+  const rowOf = (piece: WeightPiece, row: number): WeightPiece =>
+    'read' in piece
+      ? { rows: 1, bytes, read: (offset, into) => piece.read(row * bytes + offset, into) }
+      : { ...piece, rows: 1, offset: piece.offset + row * bytes };
+  // In FP8, a row is followed by the one factor of its shard.
+  const factorsAfter = (at: number): WeightPiece[] =>
+    table.weight.scaling === undefined
+      ? []
+      : [pieces.find(({ rows }, other) => other > at && rows === 0) ?? []].flat();
+  const selectRow = (token: number): WeightPiece[] => {
     let row = token;
-    for (const piece of pieces) {
-      if (row < piece.rows) {
-        return { rows: 1, bytes, read: (offset, into) => piece.read(row * bytes + offset, into) };
-      }
+    for (const [at, piece] of pieces.entries()) {
+      if (row < piece.rows) return [rowOf(piece, row), ...factorsAfter(at)];
       row -= piece.rows;
     }
     assert(false, `${table.weight.tensor} has a row ${token}`);
@@ -152,7 +158,7 @@ export function selectRows(
   const places = new Map([...new Set(tokens)].map((token, at) => [token, at]));
   const weight = { ...table.weight, shape: table.weight.shape.with(1, places.size) };
   return {
-    selected: { weight, pieces: [...places.keys()].map(selectRow) },
+    selected: { weight, pieces: [...places.keys()].flatMap(selectRow) },
     rows: tokens.map((token) => places.get(token) ?? 0),
   };
 }

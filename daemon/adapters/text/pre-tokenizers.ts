@@ -39,6 +39,10 @@ const cased = [`${front}${capitals}*${smalls}+`, `${front}${capitals}+${smalls}*
 const gpt2 = ["'(?:[stmd]|re|ve|ll)", ` ?${letters}+`, signs];
 const llama = [ending, `${front}${letters}+`, `${digits}{1,3}`, `${signs}[\\r\\n]*`, ...gaps];
 
+const qwen35 = [
+  ...[ending, `${front}[${letters}${marks}]+`, digits],
+  ...[` ?[^${blanks}${letters}${marks}${digits}]+[\\r\\n]*`, ...gaps],
+];
 const gpt4o = [
   ...cased.map((word) => `${word}(?:${ending})?`),
   ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
@@ -73,13 +77,10 @@ export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'
     'llama-bpe': rule(llama, whole),
     'smaug-bpe': rule(llama, merged),
     qwen2: rule([ending, `${front}${letters}+`, digits, `${signs}[\\r\\n]*`, ...gaps], merged),
-    qwen35: rule(
-      [
-        ...[ending, `${front}[${letters}${marks}]+`, digits],
-        ...[` ?[^${blanks}${letters}${marks}${digits}]+[\\r\\n]*`, ...gaps],
-      ],
-      merged,
-    ),
+    qwen35: rule(qwen35, merged),
+    qwen4: rule(qwen35, whole),
+    // Numbers are cut out first, so that spaces before one stay together.
+    minicpm5: rule(llama.with(-2, `${blanks}+(?!${visible(digits)})`), whole),
     'gpt-4o': rule(gpt4o, merged),
     glm4: rule(llama, whole),
     inkling2: rule(gpt4o, whole),

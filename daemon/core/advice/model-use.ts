@@ -8,7 +8,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { poolingTypes } from '../models/metadata/pooling.ts';
-import type { MemoryOptions } from './memory.ts';
+import type { MemoryOptions, Sized } from './memory.ts';
 
 export type ModelUse = 'chat' | 'completion' | 'embedding' | 'reranker';
 
@@ -26,9 +26,18 @@ const NEWER_ARCHITECTURES: ReadonlyMap<string, string> = new Map([
   ['inkling2_loop', 'v1.1.0 or build 12600'],
 ]);
 
-/** Undefined if the llama.cpp that quantd is tested with loads the architecture. */
-export function describeOldestLlama(architecture: string): string | undefined {
-  const oldest = NEWER_ARCHITECTURES.get(architecture);
+/** Qwen4 has the architecture of Flash-Next, which older versions load, but a rule of its own. */
+const QWEN4 = { rule: 'qwen4', oldest: 'v1.1.1 or build 12969' };
+
+/** Undefined if the llama.cpp that quantd is tested with loads the model. */
+export function describeOldestLlama({
+  shape,
+  general,
+  vocabulary = [],
+}: Sized & Partial<Pick<Model, 'vocabulary'>>): string | undefined {
+  const rule = [...general, ...vocabulary].find(({ key }) => key === 'tokenizer.ggml.pre');
+  if (rule?.value.value === QWEN4.rule) return `llama.cpp loads Qwen4 from ${QWEN4.oldest} on`;
+  const oldest = NEWER_ARCHITECTURES.get(shape.architecture);
   return oldest && `llama.cpp loads this architecture from ${oldest} on`;
 }
 

@@ -16,8 +16,10 @@ export type TextRule =
   | 'inkling2'
   | 'kimi-k2'
   | 'llama-bpe'
+  | 'minicpm5'
   | 'qwen2'
   | 'qwen35'
+  | 'qwen4'
   | 'smaug-bpe'
   | 'smollm'
   | 'spark2_5'
@@ -40,10 +42,12 @@ export const byteRules: ReadonlyMap<string, TextRule> = new Map([
   ['llama3', 'llama-bpe'],
   ['llama-v3', 'llama-bpe'],
   ['midm-2.0', 'llama-bpe'],
+  ['minicpm5', 'minicpm5'],
   ['qwen2', 'qwen2'],
   ['deepseek-r1-qwen', 'qwen2'],
   ['megrez', 'qwen2'],
   ['qwen35', 'qwen35'],
+  ['qwen4', 'qwen4'],
   ['smaug-bpe', 'smaug-bpe'],
   ['dbrx', 'smaug-bpe'],
   ['smollm', 'smollm'],

@@ -10,11 +10,16 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
 import type { Model } from '../models/family.ts';
+import { quoted } from '../models/quoted.ts';
+import { tokenTypes } from '../models/vocabulary/token-table.ts';
 import { calibrationFaults as faults } from './faults.ts';
+import { nearestRule } from './nearest-rule.ts';
 import { addingBos, byteRules, type TextRule } from './text-rules.ts';
 
 export interface Vocabulary {
   readonly rule: TextRule;
+  /** Set if `rule` only stands in for the model's own: the name of that one. */
+  readonly unknownRule?: string;
   /** Id to text; `rule` decides how a space is written. */
   readonly tokens: readonly string[];
   /** `left right`, the first one applied first. */
@@ -35,7 +40,7 @@ export interface Vocabulary {
 /** @throws FaultError QD-8411 if the keys are not those of a known kind */
 export function vocabularyOf(model: Keyed): Vocabulary {
   const read = keysOf(model);
-  const { rule, addsBos } = ruleOf(read);
+  const { rule, addsBos, ...standIn } = ruleOf(read);
   const tokens = read.texts('tokenizer.ggml.tokens');
   const hasScores = rule === 'llama';
   const specials = specialsOf(
@@ -44,6 +49,7 @@ export function vocabularyOf(model: Keyed): Vocabulary {
   );
   return {
     rule,
+    ...standIn,
     tokens,
     merges: hasScores ? [] : read.texts('tokenizer.ggml.merges'),
     scores: hasScores ? read.numbers('tokenizer.ggml.scores', 'f32', tokens.length) : [],
@@ -79,7 +85,9 @@ function keysOf({ general, parameters, vocabulary }: Keyed): Keys {
 }
 
 /** The rule, and whether it puts BOS in front of a text. */
-function ruleOf(read: Keys): { readonly rule: TextRule; readonly addsBos: boolean } {
+function ruleOf(
+  read: Keys,
+): Pick<Vocabulary, 'rule' | 'unknownRule'> & { readonly addsBos: boolean } {
   const model = read.text('tokenizer.ggml.model');
   // llama.cpp does so for every text of this kind, whatever `add_bos_token` says.
   if (model === 'gemma4') return { rule: 'gemma4', addsBos: true };
@@ -88,9 +96,25 @@ function ruleOf(read: Keys): { readonly rule: TextRule; readonly addsBos: boolea
   }
   if (model !== 'gpt2') throw unknown('tokenizer.ggml.model', model, ['gemma4', 'gpt2', 'llama']);
   const pre = read.text('tokenizer.ggml.pre');
-  const rule = byteRules.get(pre ?? '');
-  if (rule === undefined) throw unknown('tokenizer.ggml.pre', pre, [...byteRules.keys()]);
-  return { rule, addsBos: read.flag('tokenizer.ggml.add_bos_token') ?? addingBos.has(rule) };
+  if (!pre) throw unknown('tokenizer.ggml.pre', pre, [...byteRules.keys()]);
+  const rule = byteRules.get(pre);
+  const addsBos = read.flag('tokenizer.ggml.add_bos_token');
+  if (rule !== undefined) return { rule, addsBos: addsBos ?? addingBos.has(rule) };
+  const nearest = nearestRule(ordinaryTokens(read), read.texts('tokenizer.ggml.merges'));
+  return { rule: nearest, unknownRule: pre, addsBos: addsBos ?? false };
+}
+
+function ordinaryTokens(read: Keys): string[] {
+  const tokens = read.texts('tokenizer.ggml.tokens');
+  const stated = read.numbers('tokenizer.ggml.token_type', 'i32', tokens.length);
+  return tokens.filter((_, id) => stated[id] === tokenTypes.normal);
+}
+
+export function unknownRuleNotices({ rule, unknownRule }: Vocabulary): string[] {
+  if (unknownRule === undefined) return [];
+  return [
+    `this version does not know the pre-tokenizer ${quoted(unknownRule)}, so it splits texts with the nearest rule, ${rule}; the outputs keep the model's own rule`,
+  ];
 }
 
 /** By the template's name of a special token: the name of its id in a GGUF. */

@@ -300,7 +300,7 @@ export const checkpointFaults = {
     code: 'QD-2231',
     exit,
     what: "the model has its weights only in Mistral's native format",
-    hint: "the same repository has them as model-*.safetensors: hf download REPO --include 'model*' --local-dir SOURCE",
+    hint: "if the repository also has model-*.safetensors, run hf download REPO --include 'model*' --local-dir SOURCE; otherwise convert the model with llama.cpp, and pass that GGUF",
     remedies: [remedies.download],
   },
   fileOfHub: {

@@ -1,5 +1,5 @@
 /**
- * Moves the constants of Qwen3.8-Flash-Next's n-gram hash from three small tensors into config.json.
+ * Moves the constants of Qwen4's n-gram hash from three small tensors into config.json.
  *
  *   hashTensors ──▶ their bytes ──▶ withHashes ──▶ config.json with `ngram_hashes`
  *

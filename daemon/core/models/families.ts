@@ -44,7 +44,7 @@ import { qwen3 } from './families/qwen/qwen3.ts';
 import { qwen3Moe } from './families/qwen/qwen3-moe.ts';
 import { qwen3Next } from './families/qwen/qwen3-next.ts';
 import { qwen3Vl, qwen3VlMoe } from './families/qwen/qwen3-vl.ts';
-import { qwen4Exp } from './families/qwen/qwen4-exp.ts';
+import { qwen4 } from './families/qwen/qwen4.ts';
 import { qwen35, qwen35Moe } from './families/qwen/qwen35.ts';
 import { smollm3 } from './families/smollm3.ts';
 import { spark } from './families/spark.ts';
@@ -96,7 +96,7 @@ export const families: readonly ModelFamily[] = [
   qwen3VlMoe,
   qwen35,
   qwen35Moe,
-  qwen4Exp,
+  ...qwen4,
   bert,
   xlmRoberta,
   modernBert,

@@ -115,15 +115,14 @@ const BLOCK = 128;
 export const FACTORS = '_scale_inv';
 
 /**
- * FP8 weights with their factors, which are taken out of `unused` too. Only matmul weights are stored this way;
- * undefined for everything else.
+ * FP8 weights with their factors, which are taken out of `unused` too. Only matmul weights and the shards of an
+ * n-gram table are stored this way; undefined for everything else.
  */
 export function eightBitSource(
-  { name, shape, keepF32 }: Wanted,
+  wanted: Wanted,
   held: readonly Held[],
   unused: Map<string, Held>,
 ): ModelTensor['source'] | undefined {
-  if (keepF32 || name.endsWith('token_embd.weight')) return undefined;
   const parts = held.map(({ tensor }) => tensor);
   const names = parts.map((part) => `${plainName(part.name)}${FACTORS}`);
   const factors = names.flatMap((each) => unused.get(each)?.tensor ?? []);
@@ -133,6 +132,7 @@ export function eightBitSource(
   const [first] = factors;
   const isOne = ({ shape: sizes }: UnusableTensor): boolean => sizes.every((size) => size === 1);
   const isWhole = factors.every(isOne);
+  if (!mayBeEightBits(wanted, isWhole)) return undefined;
   const block = isWhole
     ? { rows, columns }
     : (first?.saved?.block ?? { rows: BLOCK, columns: BLOCK });
@@ -145,9 +145,15 @@ export function eightBitSource(
   if (!isSourceDtype(type) && type !== 'F8_E8M0') return undefined;
   if (!parts.every(({ dtype }) => dtype === 'F8_E4M3')) return undefined;
   for (const each of names) unused.delete(each);
-  const partRows = rows === shape.at(-2) ? {} : { partRows: rows };
+  const partRows = rows === wanted.shape.at(-2) ? {} : { partRows: rows };
   const scaling = { type, ...block, ...partRows, factors } as const;
   return { kind: 'checkpoint', dtype: 'BF16', parts, scaling };
+}
+
+/** Tables are read row by row, which works only for shards with one factor each. */
+function mayBeEightBits({ name, keepF32, perExpert }: Wanted, hasOneFactor: boolean): boolean {
+  if (keepF32) return false;
+  return !name.endsWith('token_embd.weight') || (perExpert !== undefined && hasOneFactor);
 }
 
 export function usable(tensor: SourceTensor | UnusableTensor): SourceTensor {

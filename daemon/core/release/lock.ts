@@ -59,7 +59,7 @@ interface LockFacts {
 
 // Files that the vocabulary and the chat template are read from.
 const TOKENIZER_FILES =
-  /^(tokenizer.*\.json|(added_tokens|vocab|tekken)\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|special_tokens_map\.json|(tokenizer|tiktoken)\.model)$/;
+  /^(tokenizer-compat\/)?(tokenizer.*\.json|(added_tokens|vocab|tekken)\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|special_tokens_map\.json|(tokenizer|tiktoken)\.model)$/;
 
 export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
   const { model, reference, source, base, calibration, imatrix } = facts;

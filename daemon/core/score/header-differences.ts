@@ -35,6 +35,8 @@ export interface HeaderEffects {
   readonly stops: readonly string[];
   /** The ids of TEXT_PROBES and `specials`, with special tokens parsed. */
   readonly ids: ReadonlyMap<string, string> | FaultError;
+  /** As in Vocabulary: `ids` are then those of the nearest rule. */
+  readonly unknownRule?: string | undefined;
   /** The special tokens that the source's chat format uses. */
   readonly specials: readonly string[];
   readonly tables: readonly RopeTable[];
@@ -141,6 +143,11 @@ function compareTokenizers(file: HeaderEffects, source: HeaderEffects): string |
   if (file.ids instanceof FaultError) {
     const { key = 'its tokenizer' } = file.ids.detail;
     return `${key} is missing or unknown, and the source's is not`;
+  }
+  if (file.unknownRule !== source.unknownRule) {
+    return file.unknownRule === undefined
+      ? `it does not have the source's pre-tokenizer, ${quoted(source.unknownRule ?? '')}`
+      : `it has the pre-tokenizer ${quoted(file.unknownRule)}, and the source has another`;
   }
   const other = findOtherIds(file, source, TEXT_PROBES);
   return other && `it splits ${quoted(other)} into other tokens`;

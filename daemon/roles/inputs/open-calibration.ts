@@ -28,7 +28,11 @@ import {
   calibrationText,
   checkHead,
 } from '../../core/calibration/text.ts';
-import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
+import {
+  unknownRuleNotices,
+  type Vocabulary,
+  vocabularyOf,
+} from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { DEFAULT_DATASET } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
@@ -120,6 +124,7 @@ export async function openCalibration(
     chunks: chunksOfFiles[index] ?? 0,
   }));
   const notices = [
+    ...unknownRuleNotices(vocabulary),
     ...new Set(read.flatMap((file) => file.notices)),
     ...manyNotices(request, calibration),
   ];

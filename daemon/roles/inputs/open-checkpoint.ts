@@ -47,6 +47,7 @@ import {
   type ShardIndex,
   withoutFiles,
 } from '../../core/checkpoint/shard-index.ts';
+import { ignoredTemplateNotices } from '../../core/checkpoint/tokenizer-folder.ts';
 import { refuseQuantized, refuseUnfinished } from '../../core/checkpoint/unsupported.ts';
 import { correctClass, withDecoderClass } from '../../core/models/class-name.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
@@ -76,7 +77,7 @@ import { TIKTOKEN, TIKTOKEN_BYTES_MAX } from '../../core/models/vocabulary/tikto
 import type { Source } from '../../ports/index.ts';
 import { type Comparison, isSame } from './compare-tensors.ts';
 import { MODULES, readEmbedderFiles, readModules } from './read-embedder.ts';
-import { TopFiles } from './top-files.ts';
+import { TopFiles, withTokenizerAtTop } from './top-files.ts';
 
 type OpenOptions = Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'>;
 
@@ -96,9 +97,10 @@ export async function openCheckpoint(
   signal?: AbortSignal,
   comparing: OpenOptions = { isSampled: false },
 ): Promise<OpenedCheckpoint> {
-  const entries = await source.list();
-  refusePytorchFolder(entries.map(({ file }) => file));
-  const files = new TopFiles(source, entries, signal);
+  const paths = (await source.list()).map(({ file }) => file);
+  refusePytorchFolder(paths);
+  const top = await withTokenizerAtTop(source);
+  const files = new TopFiles(top, await top.list(), signal);
   const stated = await files.json('config.json', CONFIG_BYTES_MAX);
   const { index, notices: unreadable } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
@@ -130,7 +132,7 @@ export async function openCheckpoint(
   const parts = { ...stored, ...normalizeTensors(stored, config) };
   // The family decides whether it can use the MTP layer.
   const essential = withoutMtp(parts);
-  refuseUnfinished(essential);
+  blamingClassFirst(config, () => refuseUnfinished(essential));
   const ends = endsOf(parts);
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
   const hasAnswers =
@@ -148,10 +150,11 @@ export async function openCheckpoint(
     ...chosen.notices,
     ...ofClass,
     ...chats.notices,
+    ...ignoredTemplateNotices(paths),
     ...(usesTekken(files.names) && chats.templates.length === 0 ? [TEMPLATE_NOTICE] : []),
     ...codeNotices(files.names, small),
     ...large.notices,
-    ...refuseQuantized(config, essential).map(detail),
+    ...blamingClassFirst(config, () => refuseQuantized(config, essential)).map(detail),
     ...corrected.notices,
     ...restored,
     ...correctionNotices(checkpoint),
@@ -183,6 +186,16 @@ export async function openWeights(source: Source, signal: AbortSignal) {
     config: withHashes(config, await readHashes(files, parts)),
     notices: [...notices, ...chosen.notices, ...ofTensors],
   };
+}
+
+/** Advice to get the weights in another form would not help with a model that quantd does not know. */
+function blamingClassFirst<Result>(config: JsonObject, check: () => Result): Result {
+  try {
+    return check();
+  } catch (error) {
+    if (config['architectures']) familyOf({ config });
+    throw error;
+  }
 }
 
 function readClass({ names }: TopFiles, stated: JsonObject) {

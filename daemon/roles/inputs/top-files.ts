@@ -13,6 +13,7 @@ import { parseJsonFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults as faults } from '../../core/checkpoint/faults.ts';
 import type { JsonObject } from '../../core/checkpoint/json.ts';
 import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
+import { placeTokenizer } from '../../core/checkpoint/tokenizer-folder.ts';
 import type { Source } from '../../ports/index.ts';
 import { SAMPLE_BYTES } from './compare-tensors.ts';
 import { type FileReader, fileIn, readBytes } from './read-file.ts';
@@ -79,4 +80,21 @@ export class TopFiles {
   #reader(file: string): FileReader {
     return fileIn(this.#source, file, this.size(file), this.#signal);
   }
+}
+
+/** Presents the small files of a source as if its tokenizer were at the top. The caller still closes the source. */
+export async function withTokenizerAtTop(source: Source): Promise<Source> {
+  const entries = await source.list();
+  const paths = placeTokenizer(entries.map(({ file }) => file));
+  if ([...paths].every(([name, path]) => name === path)) return source;
+  const sizes = new Map(entries.map(({ file, bytes }) => [file, bytes]));
+  const pathOf = (file: string): string => paths.get(file) ?? file;
+  return {
+    list: async () => [...paths].map(([file, path]) => ({ file, bytes: sizes.get(path) ?? 0 })),
+    read: (file, ...rest) => source.read(pathOf(file), ...rest),
+    digest: (file, ...rest) => source.digest(pathOf(file), ...rest),
+    isAt: source.isAt?.bind(source),
+    checkUnchanged: () => source.checkUnchanged(),
+    close: async () => undefined,
+  };
 }

@@ -38,6 +38,8 @@ export interface MergedPorts {
 
 interface Inputs extends Omit<MergedParts, 'changes' | 'estimateKept' | 'locate' | 'findInBase'> {
   readonly files: readonly MergedFile[];
+  /** The base model's small files, under the names that `small` has. */
+  readonly baseFiles: Source;
   /** The other files that each contributes. */
   readonly small: { readonly base: readonly string[]; readonly adapter: readonly string[] };
   readonly generated: ReadonlyMap<string, Uint8Array>;
@@ -57,7 +59,7 @@ export class MergedSource implements Source {
   #sharedDigests: Promise<readonly string[]> | undefined;
 
   constructor(inputs: Inputs, { kernels, sha256 }: MergedPorts) {
-    const { files, small, generated, notices, ...parts } = inputs;
+    const { files, baseFiles: _, small, generated, notices, ...parts } = inputs;
     const { base, adapter } = parts;
     const values = new AdapterValues(adapter, kernels);
     this.notices = [...(adapter.notices ?? []), ...(base.notices ?? []), ...notices];
@@ -88,13 +90,13 @@ export class MergedSource implements Source {
   }
 
   async list(): Promise<readonly SourceEntry[]> {
-    const { base, adapter, small, files } = this.#inputs;
+    const { baseFiles, adapter, small, files } = this.#inputs;
     const select = async (source: Source, names: readonly string[]) => {
       const wanted = new Set(names);
       return (await source.list()).filter(({ file }) => wanted.has(file));
     };
     return [
-      ...(await select(base, small.base)),
+      ...(await select(baseFiles, small.base)),
       ...(await select(adapter, small.adapter)),
       ...files.map(({ file, bytes }) => ({ file, bytes })),
       ...[...this.#generated].map(([file, { length }]) => ({ file, bytes: length })),
@@ -153,8 +155,8 @@ export class MergedSource implements Source {
   }
 
   #owner(file: string): Source {
-    const { base, adapter, small } = this.#inputs;
-    return small.adapter.includes(file) ? adapter : base;
+    const { baseFiles, adapter, small } = this.#inputs;
+    return small.adapter.includes(file) ? adapter : baseFiles;
   }
 
   async #read(base: Pick<Source, 'read'>, ...wanted: Parameters<Source['read']>): Promise<void> {

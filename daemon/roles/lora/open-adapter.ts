@@ -20,6 +20,7 @@ import type { Source } from '../../ports/index.ts';
 import { openWeights } from '../inputs/open-checkpoint.ts';
 import { fileIn, readJson } from '../inputs/read-file.ts';
 import { readTensorHeader } from '../inputs/read-pytorch.ts';
+import { withTokenizerAtTop } from '../inputs/top-files.ts';
 import { findBase, openBase, readBase } from './find-base.ts';
 import { checkSaveFinished } from './interrupted-save.ts';
 import type { Open } from './loose-files.ts';
@@ -86,11 +87,14 @@ async function openAdapter(
   const model = await readBase(base, name, signal);
   const tensors = planMerge(model, weights, config);
   checkScale(tensors, config);
-  const saved = await chooseSavedFiles({ adapter, base, path: folder.path }, ports.open, signal);
+  const baseFiles = await withTokenizerAtTop(base);
+  const folders = { adapter, base: baseFiles, path: folder.path };
+  const saved = await chooseSavedFiles(folders, ports.open, signal);
   return new MergedSource(
     {
       ...saved,
       base,
+      baseFiles,
       baseName: name,
       baseTensors: model,
       weightsFile,

@@ -11,6 +11,7 @@ import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { isDenseFile } from '../../core/checkpoint/checkpoint.ts';
 import { INPUT_FILE, PROMPTS_FILE } from '../../core/checkpoint/sentence-settings.ts';
 import { UNIGRAM_MODEL } from '../../core/checkpoint/sentencepiece-model.ts';
+import { compatFilesOf } from '../../core/checkpoint/tokenizer-folder.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
@@ -57,6 +58,7 @@ function smallFilesOf(
   const files = entries.map(({ file }) => file);
   return [
     ...files.filter((file) => SMALL_FILES.test(file)),
+    ...compatFilesOf(files),
     ...(usesTekken(files) ? [TEKKEN] : []),
     ...(embedderFiles.length > 0
       ? files.filter((file) => embedderFiles.includes(file) || isDenseFile(file))

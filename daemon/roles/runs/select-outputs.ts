@@ -129,7 +129,7 @@ export async function selectOutputs(
       ? [parseFtype(request.type).name]
       : (commandRecipe?.outputs.map(({ ftype }) => ftype.name) ?? []);
   const rounded = source.merged ? await checkRounding(source.merged, types, drain) : [];
-  const oldest = describeOldestLlama(described.model.shape.architecture);
+  const oldest = describeOldestLlama(described.model);
   const notices = [...described.notices, ...rounded, ...unused, ...(oldest ? [oldest] : [])];
   for (const event of admitNotices(notices, request.allow)) report(event);
   const selection = { described, model: toSourceModel(described), destination };

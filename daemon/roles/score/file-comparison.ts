@@ -2,6 +2,7 @@
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { CheckedScore, HeaderDifference } from '../../../proto/events/score.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { forwardOf } from '../../core/models/families.ts';
@@ -85,14 +86,19 @@ export class FileComparison {
         ...(tools && { tools }),
       });
     const effects = probeHeader(model, forwardOf(checkpoint).tables, render, this.#sourceEffects);
-    const ids = await this.#encode(model, [...TEXT_PROBES, ...effects.specials]).catch(keepFault);
-    return { ...effects, ids };
+    const texts = [...TEXT_PROBES, ...effects.specials];
+    const encoded = await this.#encode(model, texts).catch(keepFault);
+    return { ...effects, ...(encoded instanceof FaultError ? { ids: encoded } : encoded) };
   }
 
-  async #encode(model: Model, texts: readonly string[]): Promise<Map<string, string>> {
-    const tokenizer = this.#ports.openTokenizer(vocabularyOf(model), { parseSpecial: true });
+  async #encode(
+    model: Model,
+    texts: readonly string[],
+  ): Promise<Pick<HeaderEffects, 'ids' | 'unknownRule'>> {
+    const vocabulary = vocabularyOf(model);
+    const tokenizer = this.#ports.openTokenizer(vocabulary, { parseSpecial: true });
     const ids = new Map<string, string>();
     for (const text of texts) ids.set(text, (await tokenizer.encode(text)).join());
-    return ids;
+    return { ids, unknownRule: vocabulary.unknownRule };
   }
 }

@@ -21,6 +21,8 @@ export interface MissingFiles {
 }
 
 const TEMPLATES = ['chat_template.jinja', 'chat_template.json'];
+// Qwen4 has its tokenizer and its template in this folder.
+const COMPAT = 'tokenizer-compat/';
 const ESSENTIAL =
   /^(?:tokenizer_config\.json|modules\.json|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
 const OPTIONAL = new Set([
@@ -53,9 +55,16 @@ export async function findMissingFiles(
 ): Promise<MissingFiles> {
   const missing = [...tree.keys()].filter((file) => !present.has(file));
   const needsTemplate = !(await hasChatTemplate(folder, present));
+  const compat = `${COMPAT}tokenizer.json`;
+  const usesCompat = tree.has(compat) && !present.has('tokenizer.json');
+  const nameOf = (file: string): string =>
+    usesCompat && file.startsWith(COMPAT) ? file.slice(COMPAT.length) : file;
   const isEssential = (file: string): boolean =>
-    ESSENTIAL.test(file) || (needsTemplate && TEMPLATES.includes(file));
-  const isOptional = (file: string): boolean => OPTIONAL.has(file) || NAMED_TEMPLATE.test(file);
+    (usesCompat && file === compat) ||
+    ESSENTIAL.test(nameOf(file)) ||
+    (needsTemplate && TEMPLATES.includes(nameOf(file)));
+  const isOptional = (file: string): boolean =>
+    OPTIONAL.has(nameOf(file)) || NAMED_TEMPLATE.test(nameOf(file));
   return {
     essential: missing.filter(isEssential),
     optional: missing.filter((file) => !isEssential(file) && isOptional(file)),
@@ -66,8 +75,10 @@ export async function hasChatTemplate(
   folder: string,
   present: ReadonlyMap<string, { readonly bytes: number }>,
 ): Promise<boolean> {
-  if (TEMPLATES.some((file) => present.has(file))) return true;
-  const config = 'tokenizer_config.json';
+  const usesCompat = !present.has('tokenizer.json') && present.has(`${COMPAT}tokenizer.json`);
+  const prefix = usesCompat ? COMPAT : '';
+  if (TEMPLATES.some((file) => present.has(file) || present.has(prefix + file))) return true;
+  const config = `${prefix}tokenizer_config.json`;
   if ((present.get(config)?.bytes ?? Infinity) > CONFIG_BYTES_MAX) return false;
   const text = await readFile(join(folder, config)).then(decodeLeniently, () => '');
   return /"chat_template"\s*:\s*["[{]/.test(text);
@@ -95,7 +106,8 @@ export async function checkHfDownload(
   const found = records.tree && (await findMissingFiles(folder, records.tree, files));
   const notices = found === undefined ? [] : noteMissing(found, repository);
   for (const [file, { bytes }] of files) {
-    const matters = SMALL_FILE.test(file) && (!file.includes('/') || ESSENTIAL.test(file));
+    const isRead = !file.includes('/') || file.startsWith(COMPAT) || ESSENTIAL.test(file);
+    const matters = isRead && SMALL_FILE.test(file);
     const recorded = matters && bytes <= SMALL_BYTES_MAX && (await records.findDigest(file));
     if (recorded && !(await matches(join(folder, file), bytes, recorded)))
       notices.push(describeChanged(file));

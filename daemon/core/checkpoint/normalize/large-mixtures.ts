@@ -98,3 +98,18 @@ function withScales(tensor: Tensor, weight: Tensor, scales: Tensor): Tensor {
 /** Their values are in the config by now. */
 export const withoutHashes: Normalizer = (tensors) =>
   tensors.filter(({ name }) => !HASH_TENSOR.test(name));
+
+const TABLE_FACTOR = /^(.*\.ngram_embedding\.)weight_scale(?:_inv)?$/;
+
+/** In FP8, the shards of Qwen4's n-gram table share one factor. Each gets it under a name of its own. */
+export const ngramFactors: Normalizer = (tensors) => {
+  const factor = tensors.find(({ name }) => TABLE_FACTOR.test(name));
+  if (factor === undefined || factor.shape.some((size) => size !== 1)) return tensors;
+  const prefix = factor.name.replace(TABLE_FACTOR, '$1shard_');
+  const factors = tensors
+    .filter(({ name, dtype }) => dtype === 'F8_E4M3' && name.startsWith(prefix))
+    .map(({ name }) => renamed(factor, `${name}_scale_inv`));
+  return factors.length === 0
+    ? tensors
+    : tensors.flatMap((each) => (each === factor ? factors : each));
+};

@@ -4,7 +4,7 @@
  *   streams ──▶ a weighted sum ──▶ attention or experts ──▶ added to each stream with a share of its own
  *
  * DeepSeek V4 also mixes the streams, by a matrix from Sinkhorn's normalization (kernels/contract/DET-1.md §15).
- * Qwen3.8-Flash-Next gates each number of the sum.
+ * Qwen4 gates each number of the sum.
  */
 
 import type { Spellings } from '../../checkpoint/normalize/saved-forms.ts';

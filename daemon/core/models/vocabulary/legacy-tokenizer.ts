@@ -11,10 +11,11 @@ import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import { checkpointFaults } from '../../checkpoint/faults.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { parsePieceModel } from '../../checkpoint/sentencepiece-model.ts';
+import { COMPAT_FOLDER } from '../../checkpoint/tokenizer-folder.ts';
 import { buildBertNormalizer, isBertTokenizer } from './embedder-normalizer.ts';
-import { stepsOfRule } from './pre-tokenizer.ts';
+import { isQwen4, stepsOfRule } from './pre-tokenizer.ts';
 import { specialTexts, textOf } from './special-tokens.ts';
-import { ofTiktoken, TIKTOKEN } from './tiktoken.ts';
+import { kimiSpecialTokens, ofTiktoken, TIKTOKEN } from './tiktoken.ts';
 import { tokenTypes } from './token-table.ts';
 
 export const WORD_PIECES = 'vocab.txt';
@@ -40,16 +41,20 @@ export interface OlderFiles {
 
 /**
  * Undefined if a file is missing.
- * @throws FaultError QD-2225 if Kimi's ranks are missing, or only tokenizer.json could say how text is split into words
+ * @throws FaultError QD-2225 if the files of Kimi or Qwen4 are missing, or only tokenizer.json could say how text is split into words
  */
 export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
   const { pieceModel, vocabulary, merges } = files;
   if (pieceModel !== undefined) return ofPieces(pieceModel, files);
   // The file does not say how text is split into words, and other publishers do it differently.
   if (/^kimi_k2/.test(String(files.config['model_type']))) {
-    if (files.ranks !== undefined) return ofTiktoken(files.ranks, files.tokenizerConfig);
-    throw new FaultError(checkpointFaults.tokenizerMissing, { file: TIKTOKEN });
+    if (files.ranks === undefined)
+      throw new FaultError(checkpointFaults.tokenizerMissing, { file: TIKTOKEN });
+    const added = (ranks: number) => kimiSpecialTokens(files.tokenizerConfig, ranks);
+    return ofTiktoken(files.ranks, 'kimi-k2', added);
   }
+  if (isQwen4(files.config) && (files.ranks !== undefined || vocabulary === undefined))
+    return ofQwen4Ranks(files);
   if (files.wordPieces !== undefined) return ofWordPieces(files.wordPieces, files);
   if (vocabulary === undefined || merges === undefined) return undefined;
   const lines = merges.split(/\r?\n/).filter((line) => line !== '');
@@ -68,6 +73,21 @@ export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
     ...(files.tokenizerConfig['add_bos_token'] !== true && {
       post_processor: { type: 'ByteLevel' },
     }),
+  };
+}
+
+function ofQwen4Ranks(files: OlderFiles): JsonObject {
+  const added = addedTokens(files);
+  if (files.ranks === undefined || added.length === 0) {
+    throw new FaultError(checkpointFaults.tokenizerMissing, {
+      file: `${COMPAT_FOLDER}tokenizer.json`,
+      why: files.ranks && `${TIKTOKEN} needs a tokenizer_config.json that lists the special tokens`,
+      hint: `download it: hf download REPO --include '${COMPAT_FOLDER}*' --local-dir SOURCE`,
+    });
+  }
+  return {
+    ...ofTiktoken(files.ranks, 'qwen4', () => added),
+    post_processor: { type: 'ByteLevel' },
   };
 }
 
@@ -130,6 +150,7 @@ function addedTokens({ added = {}, tokenizerConfig }: OlderFiles): Json[] {
 /** These classes have a fixed pre-tokenizer; others define it in tokenizer.json. */
 const rulesOfClasses: readonly (readonly [name: RegExp, rule: string])[] = [
   [/^Qwen2Tokenizer/, 'qwen2'],
+  [/^Qwen3_5Tokenizer/, 'qwen35'],
   [/^GPT2Tokenizer/, 'gpt-2'],
 ];
 

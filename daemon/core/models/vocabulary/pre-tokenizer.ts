@@ -13,6 +13,7 @@ import { FaultError } from '../../../../proto/fault.ts';
 import { step } from '../../../../proto/remedy.ts';
 import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
+import { classOf } from '../../checkpoint/normalize/rewrite.ts';
 import { tokenizerFaults } from '../faults.ts';
 
 interface Rule {
@@ -46,6 +47,7 @@ const others = ' ?[^\\s\\p{L}\\p{N}]+[\\r\\n]*';
 const blanks = '\\s*[\\r\\n]+|\\s+(?!\\S)|\\s+';
 
 const llama3Words = `${contraction}|${before}\\p{L}+|\\p{N}{1,3}|${others}|${blanks}`;
+const qwen35Words = `${contraction}|${before}[\\p{L}\\p{M}]+|\\p{N}| ?[^\\s\\p{L}\\p{M}\\p{N}]+[\\r\\n]*|${blanks}`;
 // LFM2.5 8B spells the same rule otherwise.
 const lfmWords = `'(?i:[sdmt]|ll|ve|re)|${before}\\p{L}+|\\p{N}{1,3}|${others}|\\s*[\\r\\n]|\\s+(?!\\S)|\\s`;
 const casedWords = [
@@ -67,7 +69,9 @@ const deepseekLetters = [
 ].join('|');
 const deepseekWords = `${deepseekLetters}| ?[\\p{P}\\p{S}]+[\r\n]*|\\s*[\r\n]+|\\s+(?!\\S)|\\s+`;
 const sparkWords = `${deepseekLetters}| ?[\\p{P}\\p{S}]+|[\r\n]|\\s+(?!\\S)|\\s+`;
-const numbersAndHan = ['\\p{N}{1,3}', '[\u4e00-\u9fa5\u3040-\u309f\u30a0-\u30ff]+'];
+const shortNumbers = '\\p{N}{1,3}';
+const minicpmWords = llama3Words.replace(shortNumbers, '\\p{N}+');
+const numbersAndHan = [shortNumbers, '[\u4e00-\u9fa5\u3040-\u309f\u30a0-\u30ff]+'];
 
 /** As published tokenizer.json files have them. */
 const rules: readonly KnownRule[] = [
@@ -83,11 +87,9 @@ const rules: readonly KnownRule[] = [
     nfc: true,
     mark: /^<\|im_start\|>$/,
   },
-  {
-    type: 'qwen35',
-    expression: `${contraction}|${before}[\\p{L}\\p{M}]+|\\p{N}| ?[^\\s\\p{L}\\p{M}\\p{N}]+[\\r\\n]*|${blanks}`,
-    nfc: true,
-  },
+  { type: 'qwen35', expression: qwen35Words, nfc: true },
+  { type: 'qwen4', expression: qwen35Words, nfc: true, wholeWords: true },
+  { type: 'qwen4', expression: qwen35Words, wholeWords: true },
   {
     type: 'gpt-4o',
     expression: gpt4oWords,
@@ -115,6 +117,8 @@ const rules: readonly KnownRule[] = [
   },
   { type: 'lfm2', expression: llama3Words, needs: '<|startoftext|>' },
   { type: 'lfm2', expression: lfmWords, wholeWords: true },
+  { type: 'minicpm5', earlier: [shortNumbers], expression: minicpmWords, wholeWords: true },
+  { type: 'minicpm5', earlier: [shortNumbers], expression: minicpmWords },
   { type: 'kimi-k2', expression: kimiWords, wholeWords: true },
   { type: 'smollm', digits: true },
   { type: 'gpt-2' },
@@ -148,6 +152,11 @@ export function preTokenizerOf(tokenizer: ConfigReader, stated: string | undefin
     key: 'pre_tokenizer',
     why: `supported: ${preTokenizers.join(', ')}`,
   });
+}
+
+/** Whether the model's vocabulary has the rule `qwen4`. Flash-Next, whose classes are `Qwen4Exp…`, has `qwen35`. */
+export function isQwen4(config: JsonObject): boolean {
+  return /^Qwen4(?:Moe)?For/.test(classOf(config));
 }
 
 /** Notices about a rule that is not the vocabulary's own. */

@@ -12,7 +12,7 @@ import { defect, type Notice } from '../../../../proto/events/notices.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject, isList } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
-import { ruleInFile, stepsOfRule } from './pre-tokenizer.ts';
+import { isQwen4, ruleInFile, stepsOfRule } from './pre-tokenizer.ts';
 
 type Files = Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig'>;
 
@@ -35,12 +35,14 @@ export function restoreTokenizer(files: Files, config: JsonObject): Restored {
   const written = isMetaspace
     ? METASPACE
     : ruleInFile(new ConfigReader('tokenizer.json', tokenizer));
-  if (written === undefined || !CLASS_RULES.includes(written)) return unchanged;
+  // Qwen3_5Tokenizer writes qwen35, which is the true rule of other models.
+  const suspects = isQwen4(config) ? [...CLASS_RULES, 'qwen35'] : CLASS_RULES;
+  if (written === undefined || !suspects.includes(written)) return unchanged;
 
   const { architectures = [] } = config;
   const architecture = String(isList(architectures) ? architectures[0] : '');
   const vocab = objectOf(model['vocab']);
-  const found = { ...files, model, vocab, written, architecture };
+  const found = { ...files, model, vocab, written, architecture, config };
   if ('<0x0A>' in vocab) return '▁' in vocab ? (restorePieces(found) ?? unchanged) : unchanged;
   return 'Ġ' in vocab ? (restoreByteLevel(found) ?? unchanged) : unchanged;
 }
@@ -52,6 +54,7 @@ interface Found extends Files {
   /** The rule in the file. */
   readonly written: string;
   readonly architecture: string;
+  readonly config: JsonObject;
 }
 
 function restorePieces(found: Found): Restored | undefined {
@@ -132,14 +135,18 @@ const QWEN_RULES = new Map([
  * The rule that a known byte-level vocabulary was trained with. Unrelated vocabularies copy the chat tokens of
  * Llama and Qwen, so ordinary tokens must agree too.
  */
-function ruleOfVocabulary({ tokenizer, vocab, architecture, written }: Found): string | undefined {
+function ruleOfVocabulary(found: Found): string | undefined {
+  const { tokenizer, vocab, architecture, written } = found;
   const ids = new Map(addedTokens(tokenizer).map(({ content, id }) => [content, id]));
   const marked = MARKS.find(([token, id]) => ids.get(token) === id);
   if (marked !== undefined) return marked[2];
   if (architecture.startsWith('MiniMaxM2') && ids.has(']~!b[')) return 'minimax-m2';
   const ofFamily = /^Qwen(?:3_5|4)/.test(architecture) ? 'qwen35' : 'qwen2';
-  const qwenRule = () => QWEN_RULES.get(Object.keys(vocab).length) ?? ofFamily;
-  if (ofFamily === 'qwen35' && written === 'qwen2') return qwenRule();
+  const qwenRule = (): string => {
+    const rule = QWEN_RULES.get(Object.keys(vocab).length) ?? ofFamily;
+    return rule === 'qwen35' && isQwen4(found.config) ? 'qwen4' : rule;
+  };
+  if (ofFamily === 'qwen35' && written.startsWith('qwen')) return qwenRule();
   if (vocab['!'] !== 0 || !(LINE_END in vocab)) return undefined;
   if (ids.has('<|reserved_200000|>')) return 'gpt-4o';
   if (ids.has('<|reserved_special_token_100|>') && vocab[LINE_END] === 280) return 'llama-bpe';

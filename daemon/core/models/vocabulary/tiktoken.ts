@@ -1,5 +1,5 @@
 /**
- * Builds tokenizer.json from Kimi's tiktoken.model.
+ * Builds tokenizer.json from the tiktoken.model of Kimi or Qwen4.
  *
  *   lines of a token in base64 and its rank ──▶ ofTiktoken ──▶ tokenizer.json
  *
@@ -8,40 +8,52 @@
 
 import { FaultError } from '../../../../proto/fault.ts';
 import { isJsonObject } from '../../checkpoint/config.ts';
-import type { JsonObject } from '../../checkpoint/json.ts';
+import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { tokenizerFaults } from '../faults.ts';
 import { stepsOfRule } from './pre-tokenizer.ts';
 import { printableByte } from './token-table.ts';
 
 export const TIKTOKEN = 'tiktoken.model';
-// Kimi's has 2.8 MB.
+// Kimi's has 2.8 MB for 163,584 tokens, and Qwen4's has half as many tokens again.
 export const TIKTOKEN_BYTES_MAX: number = 2 ** 23;
 // In base64, for 510 bytes: finding the merge of a token takes quadratic time.
 const TOKEN_LENGTH_MAX = 680;
 const BASE64 = /^[A-Za-z0-9+/]+={0,2}$/;
 const LINE = /^(\S+) (\d{1,7})$/;
 /** They follow the ranks. */
-const SPECIAL_TOKENS = 256;
+const KIMI_SPECIAL_TOKENS = 256;
 
-/** @throws FaultError QD-2401 if a line is not a token with the next rank */
-export function ofTiktoken(text: string, tokenizerConfig: JsonObject): JsonObject {
+/**
+ * @param rule the file does not say how text is split into words
+ * @param added the entries of `added_tokens`, given the number of ranks
+ * @throws FaultError QD-2401 if a line is not a token with the next rank
+ */
+export function ofTiktoken(
+  text: string,
+  rule: string,
+  added: (ranks: number) => readonly Json[],
+): JsonObject {
   const tokens = text.trimEnd().split(/\r?\n/).map(readToken);
   const ranks = new Map(tokens.map((token, rank) => [token, rank]));
   if (ranks.size < tokens.length) refuse('a token has two ranks');
+  const { wholeWords, ...steps } = stepsOfRule(rule);
+  const merges = tokens.flatMap((token, rank) => mergeOf(token, rank, ranks) ?? []);
+  return {
+    model: { type: 'BPE', vocab: Object.fromEntries(ranks), merges, ignore_merges: wholeWords },
+    added_tokens: added(tokens.length),
+    ...steps,
+  };
+}
+
+/** Kimi's tokenizer names the places that its config does not list, and treats all as special. */
+export function kimiSpecialTokens(tokenizerConfig: JsonObject, firstId: number): Json[] {
   const { added_tokens_decoder: listed } = tokenizerConfig;
-  const added = Array.from({ length: SPECIAL_TOKENS }, (_, index) => {
-    const id = tokens.length + index;
+  return Array.from({ length: KIMI_SPECIAL_TOKENS }, (_, index) => {
+    const id = firstId + index;
     const token = isJsonObject(listed) ? listed[id] : undefined;
     const content = isJsonObject(token) ? token['content'] : undefined;
     return { id, content: content ?? `<|reserved_token_${id}|>`, special: true };
   });
-  const { wholeWords, ...steps } = stepsOfRule('kimi-k2');
-  const merges = tokens.flatMap((token, rank) => mergeOf(token, rank, ranks) ?? []);
-  return {
-    model: { type: 'BPE', vocab: Object.fromEntries(ranks), merges, ignore_merges: wholeWords },
-    added_tokens: added,
-    ...steps,
-  };
 }
 
 /** A token as a byte-level vocabulary spells it; undefined if it is not base64, or too long. */

@@ -45,7 +45,7 @@ export function runSection(
   const memory = MACHINES_GB[byMemory(rows, model).indexOf(row)];
   const why = memory === undefined || rows.length === 1 ? '' : `, the best file for ${memory} GB`;
   const [file] = row.files;
-  const oldest = describeOldestLlama(model.shape.architecture);
+  const oldest = describeOldestLlama(model);
   const run = llamaLine(use, remoteArgs(row, rows), options);
   const split = rows.find(({ files }) => files.length > 1);
   return [

@@ -76,7 +76,7 @@ export function linearLayers({
   };
 }
 
-const dense = {
+export const dense = {
   ...decoder,
   layers,
   headDim: headDim({ default: 256 }),
@@ -98,7 +98,7 @@ export const sparse = {
   feedForward: { read: () => 0, readBack: decoder.feedForward.readBack },
 };
 
-type Block<H> = (l: LayerBuilder, x: Register, h: H) => Register;
+export type Block<H> = (l: LayerBuilder, x: Register, h: H) => Register;
 
 /** The fields that Qwen3-Next has too. */
 export function hybridLayers<H extends Dense>(
