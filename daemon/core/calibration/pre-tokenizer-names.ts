@@ -9,7 +9,7 @@ const UNIMPLEMENTED = `
   gemma4 gigachat glm5 gpt3-finnish granite-docling granite-embed-multi-311m granite-embed-multi-97m
   grok-2 hunyuan hunyuan-dense hy_v4 jais jais-2 jina-de jina-es jina-v1-en jina-v2-code jina-v2-de
   jina-v2-es jina-v5-nano joyai-llm k2-horizon kanana2 kormo laguna llada-moe mellum
-  mellum2 minerva-7b minicpm5 mmbert modern-bert mpt nemotron-3.5-embed olmo phi-2 poro-chat
+  mellum2 minerva-7b mmbert modern-bert mpt nemotron-3.5-embed olmo phi-2 poro-chat
   roberta-bpe sarvam-moe seed-coder solar-open soprano stablelm2 superbpe talkie tekken-num3 tiny_aya
   trillion ufakzeka viking whitespace youtu`;
 
