@@ -293,7 +293,7 @@ function withOutputOptions(command: Command) {
       new Option(
         '--imatrix <file>',
         'importance matrix, .gguf or .dat: a path, or org/name/file on a hub',
-      ).conflicts(['calibration', 'best']),
+      ).conflicts('calibration'),
     )
     .option(
       '--share-calibration',
@@ -355,7 +355,7 @@ function layoutFile({ like }: QuantizeOptions): QuantizeRequest['like'] {
 }
 
 /** Whether the name of a type asks for a mix, or for refining. */
-export const hasSuffix = (type: string): boolean => /[_-](MIXR?|M?R)$/i.test(type);
+export const hasSuffix = (type: string): boolean => /[_-](MIXR?|M?R|EST)$/i.test(type);
 
 /** The fields of a request that `withRecipeOptions` describes. */
 export function recipeFields(

@@ -129,8 +129,8 @@ export function outputOptionsOf(
     chunks,
     imatrix,
   } = options;
-  if (imatrix !== undefined && (options.best || calibration.length > 0)) {
-    throw invalidOptions('imatrix cannot be used with best or calibration');
+  if (imatrix !== undefined && calibration.length > 0) {
+    throw invalidOptions('imatrix cannot be used with calibration');
   }
   const defaults = { ...withReleaseOptions(new Command()).opts(), ...hubOptions() };
   return {

@@ -32,7 +32,7 @@ import {
   renderMeasured,
   renderPerplexity,
 } from '../views/imatrix-view.ts';
-import { renderMix } from '../views/mix-view.ts';
+import { renderMix, renderUnmeasured } from '../views/mix-view.ts';
 import {
   renderAssembly,
   renderContribution,
@@ -434,6 +434,8 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return renderReady(event);
     case 'mix':
       return renderMix(event);
+    case 'unmeasured':
+      return renderUnmeasured(event);
     case 'layers':
       return renderLayers(event);
     case 'estimate':

@@ -9,3 +9,11 @@ export function renderMix(mix: EventOf<'mix'>): string[] {
     ...(mix.recipe === undefined ? [] : [`recipe   ${mix.recipe}`]),
   ];
 }
+
+export function renderUnmeasured({ names, commands }: EventOf<'unmeasured'>): string[] {
+  return [
+    `warning  ${names.join(', ')} ${names.length === 1 ? 'was' : 'were'} not measured: a fixed table chose the types`,
+    'measure  with a text of at least 4096 tokens in text.txt; less "Mean KLD" is better:',
+    ...commands.map((command) => `         ${command}`),
+  ];
+}

@@ -49,6 +49,7 @@ export function renderRecipes(recipes: readonly RecipeListing[]): string[] {
     "TYPE_MIX   that type's size, with each tensor's type found by a search",
     'TYPE-MR    both; the default download of a release',
     'TYPE_MIXR  both, with scaled channels, as --best makes it',
+    'TYPE_EST   a mix from a fixed table and --imatrix, for any architecture',
   ];
 }
 

@@ -155,7 +155,7 @@ test.each([
   [{ best: true }, 'QD-1009', 'needs a size'],
   [{ types: ['Q8_0'], chunks: 4 }, 'QD-1009', 'needs --calibration'],
   [{ types: ['Q8_0'], ctx: 64 }, 'QD-1009', '--ctx needs --calibration'],
-  [{ types: ['Q8_0'], best: true, imatrix: 'a.gguf' }, 'QD-1009', 'imatrix'],
+  [{ types: ['Q8_0'], calibration: ['default'], imatrix: 'a.gguf' }, 'QD-1009', 'imatrix'],
   [{ types: ['Q9'] }, 'QD-4', 'Q9'],
 ])('refuses %j', async (options, code, cause) => {
   const given = { ...options, out: at('refused'), data } as Api.QuantizeOptions;

@@ -10,7 +10,13 @@ import type { Importance } from '../../daemon/core/importance/importance.ts';
 import { chooseMix, type Measurements, unmeasuredMix } from '../../daemon/core/mix/choose-mix.ts';
 import { ErrorSums, weighingOf } from '../../daemon/core/mix/errors.ts';
 import { type Probe, probesOf, underratedTensors } from '../../daemon/core/mix/probes.ts';
-import { activeWeights, SLOWDOWN_MAX, timeOf } from '../../daemon/core/mix/speed.ts';
+import { estimateSensitivities } from '../../daemon/core/mix/sensitivity-table.ts';
+import {
+  activeWeights,
+  estimateActiveWeights,
+  SLOWDOWN_MAX,
+  timeOf,
+} from '../../daemon/core/mix/speed.ts';
 import {
   bitsOf,
   bytesOf,
@@ -19,6 +25,7 @@ import {
   targetsOf,
 } from '../../daemon/core/mix/targets.ts';
 import { forwardOf } from '../../daemon/core/models/families.ts';
+import type { Forward } from '../../daemon/core/models/forward.ts';
 import { type OutputOptions, planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
@@ -43,8 +50,10 @@ beforeAll(async () => {
 afterAll(() => scratch.remove());
 
 /** One expert of RARE has seen three tokens. */
-function mixingOf(parts?: OutputOptions['parts']): Mixing {
-  const { model, checkpoint } = opened;
+function mixingOf(
+  parts?: OutputOptions['parts'],
+  model = opened.model,
+): Mixing & { readonly forward: Forward } {
   const entryOf = (name: string) => ({
     weights: new Float32Array(),
     digests: [],
@@ -65,7 +74,7 @@ function mixingOf(parts?: OutputOptions['parts']): Mixing {
   const request = quantizeRequest.parse({ kind: 'quantize', source: 'm', out: '.', dryRun: true });
   const options = { ...optionsOf(request), importance, parts };
   const plan: Mixing['plan'] = (output) => planOutputs(model, 'm', [output], options);
-  return { model, forward: forwardOf(checkpoint), importance, plan };
+  return { model, forward: forwardOf(opened.checkpoint), importance, plan };
 }
 
 test.each([
@@ -104,6 +113,41 @@ test("active weights count only a token's routed experts, and tied embeddings on
   expect(matrices.reduce((sum, { name }) => sum + (active.get(name) ?? 0), 0)).toBe(
     [...forward.layers, forward.head].reduce((sum, layer) => sum + layer.multiplications, 0),
   );
+});
+
+test('without a forward pass, the matrices of a mix have the same active weights', () => {
+  const { model, forward } = mixingOf();
+  const [estimated, active] = [estimateActiveWeights(model), activeWeights(model, forward)];
+  const [target] = atOnce(targetsOf([{ type: 'Q4_K_M' }], mixingOf()));
+  const names = target?.free.map(({ tensor }) => tensor.name) ?? [];
+  expect(names).toContain(RARE);
+  expect(names.map((name) => estimated.get(name))).toEqual(names.map((name) => active.get(name)));
+});
+
+test('an estimate never lowers a kind of tensor that its table lacks', () => {
+  const known = mixingOf();
+  const renames = new Map([
+    ['blk.2.attn_output.weight', 'blk.2.novel.weight'],
+    ['blk.3.attn_output.weight', 'novel_table.weight'],
+  ]);
+  const tensors = known.model.tensors.map((one) => ({
+    ...one,
+    name: renames.get(one.name) ?? one.name,
+  }));
+  const mixing = mixingOf(undefined, { ...known.model, tensors });
+  const [target = expect.unreachable()] = atOnce(
+    targetsOf([{ type: 'Q5_K_M', estimated: true }], mixing),
+  );
+  const smallestOf = (name: string) =>
+    target.free.find(({ tensor }) => tensor.name === name)?.types[0];
+  expect(smallestOf('blk.1.attn_output.weight')).toBe('Q2_K');
+  expect(smallestOf('blk.2.novel.weight')).toBe('Q5_K');
+  expect(target.fixed.get('novel_table.weight')).toBe('Q5_K');
+  const inLayer = tensors.map(({ name }) => name).filter((name) => name.startsWith('blk.2.attn_'));
+  const errors = new Map(target.free.map(({ tensor }) => [tensor.name, 1]));
+  const slopes = estimateSensitivities(errors, mixing.model);
+  const most = Math.max(...inLayer.map((name) => slopes.get(name)?.slope ?? 0));
+  expect(slopes.get('blk.2.novel.weight')?.slope).toBeGreaterThanOrEqual(most);
 });
 
 /** Each bit quarters a tensor's error. */

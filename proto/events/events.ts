@@ -365,12 +365,18 @@ export type RunEvent =
       readonly name: string;
       readonly bytes: number;
       readonly bytesAsked: number;
-      /** The KL divergence of the source with one group of tensors in Q4_0. */
+      /** The KL divergence of the source with one group of tensors in Q4_0; none for `_EST`. */
       readonly probes: readonly { readonly label: string; readonly kld: number }[];
       /** The KL divergence that the probes predict for the mix, before refining. */
-      readonly estimatedKld: number;
+      readonly estimatedKld?: number | undefined;
       /** The path of its recipe; a release has one for all outputs. */
       readonly recipe?: string;
+    }
+  /** A table has chosen the types of these outputs, and they have no score. The commands of llama.cpp measure them. */
+  | {
+      readonly type: 'unmeasured';
+      readonly names: readonly string[];
+      readonly commands: readonly string[];
     }
   /** These outputs would be better with an importance matrix, which takes about this long. */
   | { readonly type: 'matrix-advice'; readonly types: readonly string[]; readonly seconds: number }

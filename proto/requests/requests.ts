@@ -148,6 +148,8 @@ const mix = z.strictObject({
   unscaled: z.literal(true).optional(),
   /** Names it `-MIXR`, as version 0.10 named the default download of a release. Needs `refine`. */
   isDefault: z.literal(true).optional(),
+  /** Takes the sensitivities from a table, so that the model need not run, and names it `_EST`. Excludes the others. */
+  estimated: z.literal(true).optional(),
 });
 /** One pool of free RAM or VRAM, which must also hold this many tokens of context. */
 export const singleMemory = z.strictObject({ fitsBytes: byteCount, context: count.optional() });
@@ -180,7 +182,7 @@ const chatTemplate = z.string().min(1).max(CHAT_TEMPLATE_CHARACTERS_MAX);
 export const quantizeRequest = z.strictObject({
   ...common,
   kind: z.literal('quantize'),
-  /** Names of ftypes, also with _R, _MIX, _MIXR or -MR; one output for each, after those of the recipe. */
+  /** Names of ftypes, also with _R, _MIX, _MIXR, -MR or _EST; one output for each, after those of the recipe. */
   types: z.array(text).max(TYPES_MAX).default([]),
   /** The best mix of each size is searched for, and becomes an output of the recipe. */
   sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),

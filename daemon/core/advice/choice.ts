@@ -28,7 +28,7 @@ export function bestWithin<File extends Candidate>(
   const isScored = fitting.every(({ divergence }) => divergence !== undefined);
   // Of files with about one size, a refined mix comes first and a plain type last.
   const worth = ({ name, memoryBytes }: File): number =>
-    memoryBytes * (BEST_SUFFIX.test(name) ? 1.02 : /_(MIX|R)$/.test(name) ? 1.01 : 1);
+    memoryBytes * (BEST_SUFFIX.test(name) ? 1.02 : /_(MIX|EST|R)$/.test(name) ? 1.01 : 1);
   const rank = (file: File): number => (isScored ? (file.divergence ?? 0) : -worth(file));
   return fitting.toSorted((a, b) => rank(a) - rank(b))[0];
 }

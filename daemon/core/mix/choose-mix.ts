@@ -1,7 +1,7 @@
 /**
  * Chooses the mix of a size that the measurements favour, as a recipe output.
  *
- *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ speed.ts, allocate.ts ──▶ RecipeOutput
+ *   probes or sensitivity-table.ts + error of each tensor in each type ──▶ costs ──▶ speed.ts, allocate.ts ──▶ RecipeOutput
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -21,6 +21,7 @@ import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
 import { allocatePaired } from './gate-up.ts';
 import { type Probe, underratedTensors } from './probes.ts';
+import { estimateSensitivities, type Sensitivity } from './sensitivity-table.ts';
 import { allocateWithin, placedTime, type TimedChoice } from './speed.ts';
 import { bitsOf, bytesOf, type Mixing, SLACK, type Target, tensorBytes } from './targets.ts';
 
@@ -47,6 +48,7 @@ export function isOnGrid({ probe, grid }: TensorErrors): boolean {
 }
 
 export interface Measurements {
+  /** An estimated mix ignores them. */
   readonly probes: readonly MeasuredProbe[];
   /** By tensor name. */
   readonly errors: ReadonlyMap<string, TensorErrors>;
@@ -66,7 +68,13 @@ interface Mix {
 }
 
 export function chooseMix(target: Target, measured: Measurements, mixing: Mixing): Mix {
-  const costs = costsOf(target, measured);
+  const probeErrors = target.free.map(
+    ({ tensor: { name } }) => [name, measured.errors.get(name)?.probe ?? 0] as const,
+  );
+  const sensitivities = target.isEstimated
+    ? estimateSensitivities(new Map(probeErrors), mixing.model)
+    : measureSensitivities(target, measured);
+  const costs = costsOf(target, measured, sensitivities);
   const output = mixOf(target, costs, mixing);
   return { output, estimatedKld: sumCosts(output, costs) };
 }
@@ -95,18 +103,18 @@ interface Costs {
   readonly choices: readonly (TimedChoice & { readonly type: BlockTypeName })[];
 }
 
-/** A tensor costs its error times what a unit of error has cost in its probe. */
-function costsOf(
-  { free, refine, shares }: Target,
-  { probes, errors, withHeadGram }: Measurements,
-): Costs[] {
+/** What a unit of error has cost in each tensor's probe. */
+function measureSensitivities(
+  { free }: Target,
+  { probes, errors }: Measurements,
+): Map<string, Sensitivity> {
   const sizes = new Map(free.map(({ tensor }) => [tensor.name, elementsOf(tensor.shape)]));
   const sumOf = <Item>(items: readonly Item[], of: (item: Item) => number | undefined): number =>
     items.reduce((sum, item) => sum + (of(item) ?? 0), 0);
   const namesOf = (some: readonly Probe[]): string[] => some.flatMap(({ tensors }) => tensors);
   const weightsOf = (some: readonly Probe[]): number =>
     sumOf(namesOf(some), (name) => sizes.get(name));
-  const known = new Map(
+  return new Map(
     probes.flatMap((probe) => {
       // Scaled to as many weights as the probe has.
       const totalsOf = (some: readonly MeasuredProbe[]) => {
@@ -127,9 +135,17 @@ function costsOf(
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
-  const underrated = underratedTensors([...sizes.keys()]);
+}
+
+/** A tensor costs its error times its sensitivity. */
+function costsOf(
+  { free, refine, shares }: Target,
+  { errors, withHeadGram }: Measurements,
+  sensitivities: ReadonlyMap<string, Sensitivity>,
+): Costs[] {
+  const underrated = underratedTensors(free.map(({ tensor }) => tensor.name));
   return free.map(({ tensor, types: allowed, active, excludesGrid }) => {
-    const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
+    const { slope = 0, label = '' } = sensitivities.get(tensor.name) ?? {};
     const own = errors.get(tensor.name);
     const hasGrid = own !== undefined && isOnGrid(own) && !excludesGrid;
     // No larger type holds such weights better.
@@ -220,7 +236,8 @@ function outputOf(
   costs: readonly Costs[],
   chosen: readonly number[],
 ): RecipeOutput {
-  const { name, ftype, free, fixed, scale, refine } = target;
+  const { name, ftype, free, fixed, scale, refine, isEstimated } = target;
+  const adds = isEstimated ? 'by the table it adds' : 'adds';
   const patternOf = (tensor: string): string => `^${tensor.replaceAll('.', '\\.')}$`;
   const searched = free.map(({ tensor, isGuarded }, at): TensorType => {
     const { label = '', choices = [] } = costs[at] ?? {};
@@ -235,7 +252,7 @@ function outputOf(
     const guard =
       isGuarded && index === 0 ? ['some experts have seen too few tokens for less'] : [];
     const why = [
-      `${label}: adds ${own.cost.toPrecision(2)} to the KL divergence`,
+      `${label}: ${adds} ${own.cost.toPrecision(2)} to the KL divergence`,
       ...beside,
       ...guard,
     ];

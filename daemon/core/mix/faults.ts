@@ -25,6 +25,13 @@ export const mixFaults = {
     hint: 'use --type; quantd choose SOURCE --fits SIZE says which one fits',
     remedies: [remedies.quickFile],
   },
+  imatrixMissing: {
+    code: 'QD-5650',
+    exit: exitCodes.usage,
+    what: 'a mix whose name ends in _EST needs an importance matrix',
+    hint: 'make one with llama-imatrix -m SOURCE.gguf -f text.txt -o imatrix.gguf, and add --imatrix imatrix.gguf',
+    remedies: [remedies.quickFile],
+  },
   sameName: {
     code: 'QD-5604',
     exit: exitCodes.usage,

@@ -27,7 +27,7 @@ export const TRIMMED_SHARE = 0.2;
 // In the layers. With more, the search would take longer than computing the imatrix on the default text.
 const PROBES_MAX = 15;
 // Where the bands of layers meet, as shares of all layers: the first and the last layers are the most sensitive.
-const BAND_SHARES = [1 / 8, 3 / 4];
+const BAND_SHARES = [1 / 8, 3 / 4] as const;
 
 const kinds: Partial<Record<Category, string>> = {
   query: 'queries and keys',
@@ -41,9 +41,12 @@ const kinds: Partial<Record<Category, string>> = {
   down: 'down',
 };
 
+export function categoryInProbe(name: string): Category {
+  return name.includes('.ssm_out.') ? 'attention-output' : categoryOf(name);
+}
+
 function kindOf(name: string, hasExperts: boolean): string {
-  const category = name.includes('.ssm_out.') ? 'attention-output' : categoryOf(name);
-  const kind = kinds[category] ?? 'other products';
+  const kind = kinds[categoryInProbe(name)] ?? 'other products';
   if (!hasExperts || !name.includes('.ffn_')) return kind;
   return isOfExperts(name) ? `${kind} of experts` : 'feed-forward of every token';
 }
@@ -51,10 +54,19 @@ function kindOf(name: string, hasExperts: boolean): string {
 /** The first layer of each band, and the end of the last. */
 function bandEdges(layers: number, kinds: number): number[] {
   const bands = Math.min(layers, Math.floor(PROBES_MAX / kinds) || 1);
-  const inner = BAND_SHARES.slice(0, bands - 1).map((share) =>
-    Math.max(1, Math.floor(share * layers)),
-  );
+  const inner = BAND_SHARES.slice(0, bands - 1).map((share) => edgeAt(share, layers));
   return [...new Set([0, ...inner, layers])];
+}
+
+function edgeAt(share: number, layers: number): number {
+  return Math.max(1, Math.floor(share * layers));
+}
+
+/** Which of all three bands a layer is in. */
+export function bandOf(layer: number, layers: number): 0 | 1 | 2 {
+  const [middle, last] = BAND_SHARES;
+  if (layer < edgeAt(middle, layers)) return 0;
+  return layer < edgeAt(last, layers) ? 1 : 2;
 }
 
 export function probesOf(names: readonly string[]): Probe[] {

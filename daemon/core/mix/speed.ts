@@ -6,9 +6,10 @@
 
 import { BANDWIDTH, type CardShares } from '../advice/offload.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
-import { isOfExperts } from '../models/categories.ts';
-import type { Model } from '../models/family.ts';
+import { categoryOf, isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
+import type { Model, ModelTensor } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
+import { GgufMetadata } from '../models/gguf-facts.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { allocate, type Choice } from './allocate.ts';
 
@@ -79,6 +80,17 @@ export function activeWeights(model: Model, { layers, head }: Forward): Map<stri
     }
   }
   return active;
+}
+
+/** The same from the names and the metadata alone. */
+export function estimateActiveWeights(model: Model): Map<string, number> {
+  const isTied = model.tensors.every(({ name }) => name !== outputTensor);
+  const used = new GgufMetadata(model).number('expert_used_count', Infinity);
+  const shareOf = ({ name, shape }: ModelTensor): number => {
+    if (categoryOf(name) === 'embedding') return isTied && name === tokenEmbedding ? 1 : 0;
+    return isOfExperts(name) ? Math.min(1, used / (shape[2] ?? 1)) : 1;
+  };
+  return new Map(model.tensors.map((one) => [one.name, shareOf(one) * elementsOf(one.shape)]));
 }
 
 export interface TimedChoice extends Choice {

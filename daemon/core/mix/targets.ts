@@ -19,9 +19,10 @@ import { type CardShares, neededRamGb, placeFile } from '../advice/offload.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
 import type { Importance, TensorImportance } from '../importance/importance.ts';
-import { isOfExperts, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
+import { isOfExperts, layerOf, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
+import { mtpLayerNumbers } from '../models/from-gguf/drop-mtp.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
@@ -31,11 +32,13 @@ import type { RecipeOutput } from '../recipe/recipe.ts';
 import type { Steps } from '../recipe/steps.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
-import { activeWeights, placedTime, SLOWDOWN_MAX } from './speed.ts';
+import { isKnownKind } from './sensitivity-table.ts';
+import { activeWeights, estimateActiveWeights, placedTime, SLOWDOWN_MAX } from './speed.ts';
 
 export interface Mixing {
   readonly model: Model;
-  readonly forward: Forward;
+  /** Undefined if all mixes are estimated. */
+  readonly forward: Forward | undefined;
   readonly importance: Importance;
   /** The machine that will run the mixes; absent for a CPU alone. */
   readonly gpu?: GpuMemory | undefined;
@@ -63,6 +66,8 @@ export interface Target {
   readonly ftype: Ftype;
   /** The largest one that is no larger. */
   readonly plain: Ftype;
+  /** Whether a table stands in for the probes. */
+  readonly isEstimated: boolean;
   readonly refine: boolean;
   /** Whether its channels are scaled; only a refined mix's can be. */
   readonly scale: boolean;
@@ -114,7 +119,8 @@ export function* targetsOf(sizes: readonly MixSize[], mixing: Mixing): Generator
   }
   const targets: Target[] = [];
   for (const size of sizes) {
-    targets.push(targetOf(size, ordinary, mixing));
+    const forward = size.estimated ? undefined : mixing.forward;
+    targets.push(targetOf(size, ordinary, { ...mixing, forward }));
     yield;
   }
   const twice = targets.find(({ name }, at) => targets.findIndex((one) => one.name === name) < at);
@@ -207,7 +213,7 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
     return { asked: bytes, below, notices: roomy };
   }
   // Steps add keys to the header, which must not cost a file with kept types one of them.
-  const steps = { refine: size.refine, scale: keepsTypes(size) && !size.unscaled };
+  const steps = { refine: size.refine, scale: size.refine && keepsTypes(size) && !size.unscaled };
   const asked =
     'type' in size ? ordinaryOf(size.type, mixing, steps).bytes : fileBytesOf(size, mixing);
   const below = bySize.find(({ bytes }) => bytes <= asked);
@@ -236,8 +242,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const nearest = ordinary.reduce((best, one) => (off(one) < off(best) ? one : best));
   const ftype = 'type' in size ? parseFtype(size.type) : nearest.ftype;
   const isSmall = ordinary.some((one) => one.ftype.name === 'Q3_K_S' && bytes < one.bytes);
-  const refine = size.refine === true;
-  const active = activeWeights(mixing.model, mixing.forward);
+  const active = activeWeightsOf(mixing);
   // A table that is read from the disk keeps its type: bytes that it gave up would take memory elsewhere.
   const isLazy = isMemoryLimit(size) && lazyBytes(mixing.model, [...below.types]) > 0;
   const kept = keepsTypes(size) ? ordinaryOf(ftype.name, mixing) : undefined;
@@ -257,8 +262,9 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     name: ftype.name + suffixOf(size),
     ftype,
     plain: 'type' in size ? ftype : below.ftype,
-    refine,
-    scale: refine && !size.unscaled,
+    isEstimated: mixing.forward === undefined,
+    refine: size.refine === true,
+    scale: size.refine === true && !size.unscaled,
     bytes,
     gpu,
     gpuLimit: 'vramBytes' in size ? size : cardLimit,
@@ -269,10 +275,15 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   };
 }
 
+function activeWeightsOf({ model, forward }: Mixing): Map<string, number> {
+  return forward ? activeWeights(model, forward) : estimateActiveWeights(model);
+}
+
 type Tensors = Pick<Target, 'free' | 'fixed'>;
 
 function keepsTypes(size: MixSize): boolean {
-  return size.refine === true && 'type' in size && KEPT_TYPES.includes(parseFtype(size.type).name);
+  const isBest = size.refine === true || size.estimated === true;
+  return isBest && 'type' in size && KEPT_TYPES.includes(parseFtype(size.type).name);
 }
 
 /** Leaves each tensor the type that names the plain file, and the larger one that it may have there. */
@@ -303,13 +314,8 @@ function tensorsOf(
   active: ReadonlyMap<string, number>,
   mixing: Mixing,
 ): Tensors {
-  const { model, forward, importance: matrix } = mixing;
-  const { embedding, layers, head } = forward;
-  const weights = [
-    ...embedding.lookups.map(({ table }) => table),
-    ...[...layers, head].flatMap((layer) => layer.weights),
-  ];
-  const passed = new Set(weights.flatMap(({ tensor, joined }) => [tensor, joined]));
+  const { model, importance: matrix } = mixing;
+  const passed = listPassed(mixing);
   const free: FreeTensor[] = [];
   const fixed = new Map<string, BlockTypeName>();
   for (const tensor of model.tensors) {
@@ -325,12 +331,47 @@ function tensorsOf(
       continue;
     }
     const importance = (name === tokenEmbedding && matrix.tied) || matrix.tensors.get(name);
+    const own = freeTensor(tensor, importance, ordinary, isSmall);
     free.push({
-      ...freeTensor(tensor, importance, ordinary, isSmall),
+      ...own,
+      types: cautiousTypes(own, ordinary, mixing),
       active: active.get(name) ?? 0,
     });
   }
   return { free, fixed };
+}
+
+/** Without a probe, nothing says how few bits an unknown kind can bear, so it gets no fewer than in the ordinary type. */
+function cautiousTypes(
+  { tensor, types }: Pick<FreeTensor, 'tensor' | 'types'>,
+  ordinary: BlockTypeName,
+  { forward }: Mixing,
+): readonly BlockTypeName[] {
+  if (forward !== undefined || isKnownKind(tensor.name)) return types;
+  return types.filter((type) => bitsOf(type) >= bitsOf(ordinary));
+}
+
+/** The tensors that a token passes. */
+function listPassed({ model, forward }: Mixing): Set<string | undefined> {
+  if (forward === undefined) return listEstimated(model);
+  const { embedding, layers, head } = forward;
+  const weights = [
+    ...embedding.lookups.map(({ table }) => table),
+    ...[...layers, head].flatMap((layer) => layer.weights),
+  ];
+  return new Set(weights.flatMap(({ tensor, joined }) => [tensor, joined]));
+}
+
+/** No token passes an MTP layer, and an unknown tensor outside the layers may be of any use. */
+function listEstimated(model: Model): Set<string | undefined> {
+  const drafting = mtpLayerNumbers(model);
+  const names = model.tensors.map(({ name }) => name);
+  return new Set(
+    names.filter((name) => {
+      const layer = layerOf(name);
+      return layer === undefined ? isKnownKind(name) : !drafting.includes(layer);
+    }),
+  );
 }
 
 function freeTensor(

@@ -16,6 +16,7 @@ import {
 import { blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import {
+  ESTIMATED_SUFFIX,
   type Ftype,
   OLD_DEFAULT_SUFFIX,
   parseFtype,
@@ -49,7 +50,16 @@ export interface ModelSizes {
 
 /** What `--best` and the names that end in _MIXR make of a size. */
 function bestOf(size: MixSize): MixSize {
-  return { ...size, refine: true };
+  return size.estimated ? size : { ...size, refine: true };
+}
+
+/** Every mix becomes the one that needs no pass through the model. @throws FaultError unknownFtype */
+export function withEstimatedMixes(asked: QuantizeRequest): QuantizeRequest {
+  const request = withMixSizes(asked);
+  const sizes = request.sizes?.map(({ refine, unscaled, isDefault, ...size }): MixSize => {
+    return { ...size, estimated: true };
+  });
+  return withMixSizes({ ...request, sizes });
 }
 
 interface Implied {
@@ -144,6 +154,7 @@ function sizeOf({ name, ftype }: TypeName): MixSize {
     type: ftype.name,
     ...(name.endsWith(UNSCALED_SUFFIX) && { unscaled: true }),
     ...(name.endsWith(OLD_DEFAULT_SUFFIX) && { isDefault: true }),
+    ...(name.endsWith(ESTIMATED_SUFFIX) && { estimated: true }),
   };
 }
 
@@ -152,7 +163,8 @@ function bestOfName(name: string): MixSize {
 }
 
 /** The inverse of `sizeOf`. */
-export function suffixOf({ refine, unscaled, isDefault }: MixSize): string {
+export function suffixOf({ refine, unscaled, isDefault, estimated }: MixSize): string {
+  if (estimated) return ESTIMATED_SUFFIX;
   if (!refine) return '_MIX';
   if (unscaled) return UNSCALED_SUFFIX;
   return isDefault ? OLD_DEFAULT_SUFFIX : '_MIXR';
@@ -180,13 +192,17 @@ export function findDefaultFile(names: readonly string[]): string | undefined {
 export function withDefaultFile(request: QuantizeRequest): QuantizeRequest {
   const { best, types, recipe, sizes = [] } = request;
   const scaled = `${DEFAULT_TYPE}_MIXR`;
-  if (!best || !sizes.some((size) => nameOfSize(size) === scaled)) return request;
+  const has = (name: string): boolean => sizes.some((size) => nameOfSize(size) === name);
+  if (!best || !(has(scaled) || has(DEFAULT_TYPE + ESTIMATED_SUFFIX))) return request;
   const stated = recipe && 'plain' in recipe ? recipeFile.parse(recipe.plain).output : [];
   const others = [
     ...types.map((type) => parseTypeName(type).name),
     ...stated.map(({ name, ftype }) => name ?? ftype),
     ...sizes.flatMap((size) => nameOfSize(size) ?? []),
   ];
+  // Whoever names no file must not get one that nobody has measured.
+  if (!has(scaled))
+    return findDefaultFile(others) ? request : { ...request, types: [...types, DEFAULT_TYPE] };
   const taken = findDefaultFile(others.filter((name) => !DEFAULT_FILES.includes(name)));
   const isOld = taken === DEFAULT_TYPE + OLD_DEFAULT_SUFFIX;
   const names = taken === undefined ? DEFAULT_FILES : [isOld ? taken : scaled];

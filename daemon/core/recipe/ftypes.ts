@@ -141,8 +141,10 @@ export function parseFtype(text: string): Ftype {
 export const UNSCALED_SUFFIX = '-MR';
 /** `_MIXR` with such a dash. Releases of version 0.10 have it. */
 export const OLD_DEFAULT_SUFFIX = '-MIXR';
+/** A mix whose sensitivities come from a table. Nothing has measured it, so it never has the tag of its plain type. */
+export const ESTIMATED_SUFFIX = '_EST';
 /** The suffix of any mix. */
-export const MIX_SUFFIX: RegExp = /(?:_MIXR?|-MIXR|-MR)$/;
+export const MIX_SUFFIX: RegExp = /(?:_MIXR?|-MIXR|-MR|_EST)$/;
 /** The suffix of a mix that is refined too. */
 export const BEST_SUFFIX: RegExp = /(?:[_-]MIXR|-MR)$/;
 
@@ -157,7 +159,7 @@ export interface TypeName {
 
 /** @throws FaultError unknownFtype */
 export function parseTypeName(text: string): TypeName {
-  const [, base = text, found = ''] = /^(.+)(_MIXR?|-MIXR|-MR|_R)$/i.exec(text) ?? [];
+  const [, base = text, found = ''] = /^(.+)(_MIXR?|-MIXR|-MR|_EST|_R)$/i.exec(text) ?? [];
   const [ftype, suffix] = [parseFtype(base), found.toUpperCase()];
   const [isMix, refine] = [MIX_SUFFIX.test(suffix), suffix.endsWith('R')];
   return { name: ftype.name + suffix, ftype, isMix, refine };
@@ -165,7 +167,7 @@ export function parseTypeName(text: string): TypeName {
 
 /** How to get a file whose name ends in `label`, if that is not an ftype but appears in file names. */
 function otherName(label: string): { why: string; hint: string } | undefined {
-  const [, base = '', mix, refined] = /^(\w+?)(_MIX)?(_R|(?<=_MIX|_MOE)R)?$/.exec(label) ?? [];
+  const [, base = '', mix, refined] = /^(\w+?)(_MIX|_EST)?(_R|(?<=_MIX|_MOE)R)?$/.exec(label) ?? [];
   if (byText.has(base)) {
     const why = `${label} names ${mix ? 'a mix of that size' : 'a refined file'}`;
     const name = `${base}${mix ?? '_'}${refined ? 'R' : ''}`;

@@ -102,7 +102,7 @@ export const recipeFileFaults = {
     code: 'QD-5422',
     exit: exitCodes.usage,
     what: 'refining needs the Gram matrices of the inputs, which an importance matrix does not contain',
-    hint: 'remove --imatrix: quantd then computes both on its default text, or on --calibration FILE',
+    hint: 'remove --imatrix: quantd then computes both on its default text, or on --calibration FILE. If quantd cannot run the model, keep --imatrix, and use --type TYPE --best without --refine and --like',
     remedies: [remedies.options],
   },
 } as const satisfies Record<string, FaultKind>;

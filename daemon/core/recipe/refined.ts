@@ -74,7 +74,8 @@ export function checkRefined(
   const { refine, best, sizes, imatrix } = asked.request;
   const { outputs } = asked.recipe;
   const refined = outputs.filter((output) => output.refine);
-  if (!refine && !best && refined.length === 0 && !sizes?.some((size) => size.refine)) return;
+  // What `--best` asks for depends on the model, and is checked once it is in the sizes.
+  if (!refine && refined.length === 0 && !sizes?.some((size) => size.refine)) return;
   if (imatrix !== undefined) throw new FaultError(faults.gramMissing, { file: imatrix.given });
   // The types of a mix are not known yet.
   if (isWhole && !best && sizes === undefined)

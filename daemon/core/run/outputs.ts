@@ -6,7 +6,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { ProbedPeaks } from '../../../proto/formats/lockfile.ts';
-import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import type { Importance } from '../importance/importance.ts';
 import { unmeasuredMix } from '../mix/choose-mix.ts';
@@ -110,6 +110,11 @@ export function convertedOutputs(
   return outputs;
 }
 
+/** Whether the search for some mix runs the model. */
+export function hasProbes({ sizes = [] }: Pick<QuantizeRequest, 'sizes'>): boolean {
+  return sizes.some(({ estimated }) => !estimated);
+}
+
 export interface MixTargets {
   readonly mixing: Mixing;
   /** One for each size of the request. */
@@ -129,10 +134,13 @@ export function* findTargets(
   if (request.kind !== 'quantize' || request.sizes === undefined) return undefined;
   assert(importance !== undefined, 'a request with sizes has a matrix');
   const isPruned = model.tensors.length < whole.tensors.length;
-  const why = isPruned ? 'with --prune-layers it is a different model' : whyNotScored(whole);
+  const isProbed = hasProbes(request);
+  const whyNotProbed = isProbed ? whyNotScored(whole) : undefined;
+  const why = isPruned ? 'with --prune-layers it is a different model' : whyNotProbed;
   if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
   const plan: Mixing['plan'] = (output) => outputs.planTrial(importance, output);
-  const mixing = { model, forward: loadForward(), importance, gpu: request.gpu, plan };
+  const forward = isProbed ? loadForward() : undefined;
+  const mixing = { model, forward, importance, gpu: request.gpu, plan };
   const targets = yield* targetsOf(request.sizes, mixing);
   if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
     checkRefinable(

@@ -27,7 +27,7 @@ import type { LayerCost } from '../schedule/stages.ts';
 import { whyNotScored } from '../score/comparable.ts';
 import { inIntegers, PROBE_PRECISION, SCORE_PRECISION } from '../score/precision.ts';
 import { type ScoreSettings, scoredChunks } from '../score/score-settings.ts';
-import type { SourceModel } from './outputs.ts';
+import { hasProbes, type SourceModel } from './outputs.ts';
 
 export interface PassSpec {
   readonly forward: Forward;
@@ -59,11 +59,11 @@ export function planPasses(
   source: SourceModel,
   calibrationChunks: number,
 ): Passes {
-  const { calibration, sizes, scoreChunks } = request;
+  const { calibration, scoreChunks } = request;
   return {
     calibration:
       calibration && planPass(source.loadForward(), source.whole, calibration, calibrationChunks),
-    search: sizes && planSearch(source),
+    search: hasProbes(request) ? planSearch(source) : undefined,
     score: scoreChunks === undefined ? undefined : planScore(source, scoring, scoreChunks),
   };
 }

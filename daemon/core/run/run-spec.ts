@@ -65,13 +65,15 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const isScored = destination.isRelease || quantize?.best === true;
   const scoring = outputs.isImproved ? IMPROVED_SCORE : PLAIN_SCORE;
   const expected = yield* expectOutputs(outputs, source, importance);
-  const scoreChunks = isScored ? quantize?.scoreChunks : undefined;
+  const passes = quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {};
+  // Other runs try to score any model, and then say why they cannot.
+  const isUnscorable = expected.search !== undefined && !passes.search && !passes.score;
+  const scoreChunks = isScored && !isUnscorable ? quantize?.scoreChunks : undefined;
   const compared = destination.isRelease
     ? plainTypesOfRelease(expected)
     : [...plainTypesOf(expected), ...plainLayout(outputs)];
   const hasShortPass = !!quantize?.sizes && !!quantize.calibration;
   const isAdaptive = quantize?.calibration?.minExpertTokens !== undefined;
-  const passes = quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {};
   const probe = planProbe(request, source, expected.named);
   return {
     ...destination,

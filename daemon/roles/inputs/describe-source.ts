@@ -252,7 +252,7 @@ function withConversionHint(
   const gguf = shellWord(`${fileStemOf(model.replace(/^.*\//, '')) ?? 'model'}-BF16.gguf`);
   const command = `python convert_hf_to_gguf.py ${remote ? '--remote ' : ''}${shellWord(model)} --outtype bf16 --outfile ${gguf}`;
   const hint =
-    'quantize and release work from its GGUF, also with --imatrix FILE from llama-imatrix; calibration, scores, mixes and --refine do not. ' +
+    'quantize and release work from its GGUF, and with --imatrix FILE from llama-imatrix so do --best, --size and --fits; calibration, scores and --refine do not. ' +
     `If llama.cpp supports the model, convert it: ${command}`;
   const ways: Remedy[] = [
     step('a quick file can still be made from its BF16 or F16 GGUF: paste the address of one'),

@@ -39,7 +39,7 @@ export const measureFaults = {
     code: 'QD-5305',
     exit: exitCodes.usage,
     what: 'an importance matrix cannot be computed from this GGUF',
-    hint: 'pass the original checkpoint, or a BF16, F16, F32 or Q8_0 GGUF of a supported family; or run llama-imatrix and pass its result with --imatrix FILE',
+    hint: 'pass the original checkpoint, or a BF16, F16, F32 or Q8_0 GGUF of a supported family; or run llama-imatrix and pass its result with --imatrix FILE, which --best accepts too for an unsupported architecture',
     remedies: [remedies.original],
   },
   keepsFailing: {

@@ -14,6 +14,7 @@ import {
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
+import { mixFaults } from '../../core/mix/faults.ts';
 import { forwardOf, isEncoderOnly } from '../../core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { finalStatistics } from '../../core/models/forward/visits.ts';
@@ -22,8 +23,10 @@ import {
   describeUnapplied,
   quantizedReference,
   whyNotMeasured,
+  whyTooLossy,
 } from '../../core/models/from-gguf/gguf-checkpoint.ts';
-import { whyNotScored } from '../../core/score/comparable.ts';
+import { whyOnlyEstimated } from '../../core/run/estimated-mixes.ts';
+import { hasProbes } from '../../core/run/outputs.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import type { OpenedCalibration } from '../inputs/open-calibration.ts';
@@ -90,7 +93,7 @@ const bidirectional = {
 const unapplied = {
   ...measureFaults.gguf,
   what: 'quantd would compute this GGUF differently from llama.cpp, so it cannot calibrate or score it',
-  hint: 'use --type without --best, --size, --fits, --refine and --calibration; a type that needs an imatrix can get one from llama-imatrix, with --imatrix FILE',
+  hint: 'leave out --calibration and --refine; for --best, --size, --fits and the types that need an imatrix, make one with llama-imatrix and pass it with --imatrix FILE',
   remedies: [remedies.quickFile],
 };
 
@@ -115,29 +118,42 @@ export function referenceOf({ measured, model }: DescribedSource): 'Q8_0' | unde
   return measured && quantizedReference(model);
 }
 
-/** Mixes and refining run the model themselves, so a given matrix does not help. @throws FaultError QD-5305 */
-export function checkRunnable(
-  { sizes, calibration, imatrix }: QuantizeRequest,
-  described: DescribedSource,
-): void {
-  if (described.whole.isBidirectionalDecoder && (calibration || sizes))
-    throw new FaultError(bidirectional);
-  const isEmbedder = isEncoderOnly(described.whole.shape);
-  if (isEmbedder && described.checkpoint && (calibration || sizes))
-    throw new FaultError(encoderOnly);
-  if (calibration || sizes) checkKeys(described.whole);
-  if (described.measured !== undefined || !(sizes || calibration?.moments)) return;
-  // The search has its own error for models that cannot be scored.
-  if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;
-  if (isEmbedder) throw new FaultError(encoderOnly);
+const onlyEstimated = {
+  ...measureFaults.gguf,
+  what: 'quantd cannot run this model, so a mix of it needs an importance matrix',
+  hint: 'add --imatrix imatrix.gguf, and leave out --calibration and --refine; a fixed table then chooses the types. Make that file with: llama-imatrix -m SOURCE.gguf -f text.txt -o imatrix.gguf',
+  remedies: [remedies.quickFile],
+};
+
+/** Calibration, probes and refining run the model. @throws FaultError QD-5305, QD-5650 */
+export function checkRunnable(request: QuantizeRequest, described: DescribedSource): void {
+  const { sizes, calibration } = request;
+  const { whole } = described;
+  if (!(calibration || sizes)) return;
+  if (whole.isBidirectionalDecoder) throw new FaultError(bidirectional);
+  if (isEncoderOnly(whole.shape) && described.checkpoint) throw new FaultError(encoderOnly);
+  if (calibration || hasProbes(request)) checkKeys(whole);
+  if (sizes || calibration?.moments) checkImprovable(request, described);
+}
+
+function checkImprovable({ sizes, imatrix }: QuantizeRequest, described: DescribedSource): void {
+  const { whole, measured } = described;
+  if (imatrix === undefined) {
+    const why = whyOnlyEstimated(described);
+    if (why !== undefined) throw new FaultError(onlyEstimated, { why });
+    if (sizes?.some(({ estimated }) => estimated)) throw new FaultError(mixFaults.imatrixMissing);
+  }
+  if (measured !== undefined) return;
+  if (isEncoderOnly(whole.shape)) throw new FaultError(encoderOnly);
+  const lossy = whyTooLossy(whole);
+  // An estimate runs nothing, and the search has its own error for models that cannot be scored.
+  if (imatrix !== undefined && lossy === undefined) return;
   const fault = {
     ...measureFaults.gguf,
-    what: 'mixes and refining need a source of a supported model family with at least 8 bits per weight',
+    what: 'mixes and refining need a source that predicts tokens, with at least 8 bits per weight',
     hint: 'pass the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0; or use --type without --best, --size, --fits and --refine',
   };
-  throw new FaultError(fault, {
-    why: whyNotMeasured(described.whole),
-  });
+  throw new FaultError(fault, { why: lossy ?? whyNotMeasured(whole) });
 }
 
 /** A matrix of the right size without measured values, for a plan. */

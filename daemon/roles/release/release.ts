@@ -16,6 +16,7 @@ import { withUsefulPreset } from '../../core/recipe/best.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import type { Entry } from '../../core/release/update/change-types.ts';
 import { withMeasuredKeys } from '../../core/release/update/measured-keys.ts';
+import { whyOnlyEstimated } from '../../core/run/estimated-mixes.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
@@ -26,7 +27,12 @@ import { releaseDestination } from '../runs/output-paths.ts';
 import { recommend } from '../runs/recommend.ts';
 import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { RunResult } from '../runs/seal.ts';
-import { checkRequest, resolveOptions, selectOutputs } from '../runs/select-outputs.ts';
+import {
+  checkRequest,
+  resolveOptions,
+  selectOutputs,
+  withPossibleMixes,
+} from '../runs/select-outputs.ts';
 import { readHeaders, type Session, type SessionContext, withSession } from '../runs/session.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { doneEvent } from '../shared/progress.ts';
@@ -44,6 +50,9 @@ import type { Making, PreviousRelease, ReleasePorts } from './release-ports.ts';
 
 // Uploads through LFS may still end at 50 GB, although the hub stores larger files.
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
+
+const ONLY_Q8_0 =
+  'quantd cannot run this model, so the release has only Q8_0; for smaller mixes, add --best --imatrix FILE, with a file from llama-imatrix';
 
 /** A release whose source is open, and whose run is resolved. */
 export interface OpenRelease {
@@ -207,12 +216,15 @@ async function joinFolder(
   if (previous !== undefined) return { request: command };
   if (updating !== undefined) {
     const { earlier } = updating;
-    return { request: command, lockFile: earlier.lockFile, earlier };
+    const request = withPossibleMixes(command, folder.described, session.report);
+    return { request, lockFile: earlier.lockFile, earlier };
   }
   const { described, outDir, inputs } = folder;
   const into = { outDir, replaceTypes: asked.replaceTypes, calibration: command.calibration };
   const canCalibrate = described.measured !== undefined;
   const useful = asked.isPreset ? withUsefulPreset(command, canCalibrate) : command;
+  if (command.best && !useful.best && whyOnlyEstimated(described) !== undefined)
+    session.report({ type: 'notice', text: ONLY_Q8_0 });
   const implied = await resolveOptions(useful, described, session);
   const { request, lockFile, earlier, here } = await joinExisting(implied, into, ports, session);
   if (lockFile === undefined && !request.overwrite)

@@ -1,5 +1,6 @@
 /** Ends a run of `--best`, `--vram` or an embedder with the file to use, its score, and the command that runs it. */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { CheckedScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import {
@@ -8,13 +9,14 @@ import {
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
+import { perplexityCommands, SOURCE_PLACEHOLDER } from '../../core/advice/perplexity-commands.ts';
 import { quantizeArguments } from '../../core/advice/quantize-arguments.ts';
 import { adviseTuning } from '../../core/advice/tune-advice.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { BEST_SUFFIX } from '../../core/recipe/ftypes.ts';
+import { BEST_SUFFIX, ESTIMATED_SUFFIX } from '../../core/recipe/ftypes.ts';
 import { mustCompare } from '../../core/run/run-spec.ts';
 import { comparesPlainTypes } from '../../core/run/strategy.ts';
 import { type Scored, sealedSource } from '../score/score-files.ts';
@@ -126,6 +128,21 @@ export function recommend(
     tune,
     beaten: beaten.length > 0 ? beaten : undefined,
   });
+}
+
+/** Says which files have their types from a table and no score, and how llama.cpp can score them. */
+export function reportUnmeasured(run: PassInputs, result: RunResult): void {
+  const { spec, source, described, report } = run;
+  const files = groupParts(run, result.blocks.outputs).filter(({ name }) =>
+    name.endsWith(ESTIMATED_SUFFIX),
+  );
+  if (files.length === 0 || (spec.passes.score && willScore(run, result))) return;
+  const isLocalGguf = described.checkpoint === undefined && source.remote === undefined;
+  const commands = perplexityCommands(
+    isLocalGguf ? shellWord(spec.request.source) : SOURCE_PLACEHOLDER,
+    files.map(({ file }) => shellWord(outputPath(run, result, file))),
+  );
+  report({ type: 'unmeasured', names: files.map(({ name }) => name), commands });
 }
 
 function plainArguments({ spec: { request } }: PassInputs, type: string): string[] | undefined {

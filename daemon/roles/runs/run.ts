@@ -46,7 +46,7 @@ import { openRun, type Run } from './open-run.ts';
 import { findDestination } from './output-paths.ts';
 import { planBlocks } from './plan-blocks.ts';
 import { preflight } from './preflight.ts';
-import { recommend, reportReady, scoreOutputs } from './recommend.ts';
+import { recommend, reportReady, reportUnmeasured, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
 import { overlapsPasses, referenceTasks, runReference, runReferenceAlone } from './score-stage.ts';
 import { canSealFromSource, openFinalOutputs, type RunResult, seal } from './seal.ts';
@@ -277,6 +277,7 @@ export async function finishRun(run: Run, result: RunResult): Promise<void> {
   const { request } = spec;
   await adviseMatrix(run, blocks.outputs);
   await adviseGrid(run, blocks.outputs);
+  reportUnmeasured(run, result);
   await homes.end(true);
   await run.windows.drop?.();
   await imatrix.measured?.forget();

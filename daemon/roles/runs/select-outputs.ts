@@ -19,6 +19,7 @@ import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { checkRefined, unrefinedNotice } from '../../core/recipe/refined.ts';
 import { scaledDefaultWarnings, sharedLabelWarnings } from '../../core/release/hub-labels.ts';
+import { estimateUnlessRunnable } from '../../core/run/estimated-mixes.ts';
 import {
   convertedOutputs,
   type Outputs,
@@ -34,7 +35,7 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { measuredOf } from '../measure/measure-source.ts';
+import { checkRunnable, measuredOf } from '../measure/measure-source.ts';
 import type { RunPorts } from './run-ports.ts';
 import type { Session } from './session.ts';
 
@@ -82,8 +83,25 @@ export async function resolveOptions(
   const sizes = measured || command.best ? modelSizes(model, name) : undefined;
   const { request, notices } = withImplied(command, stated, sizes);
   for (const text of notices) report({ type: 'notice', text });
+  if (request.imatrix) {
+    const possible = withPossibleMixes(request, described, report);
+    // What is wrong with the source comes before what is wrong with refining.
+    checkRunnable(possible, described);
+    return possible;
+  }
   if (!measured || request.noCalibration) return request;
   return await withNeededCalibration(request, model, { ports, report });
+}
+
+/** If the model cannot be run, a given imatrix still allows estimated mixes. */
+export function withPossibleMixes(
+  asked: QuantizeRequest,
+  described: DescribedSource,
+  report: Session['report'],
+): QuantizeRequest {
+  const { request, notices } = estimateUnlessRunnable(asked, described);
+  for (const text of notices) report({ type: 'notice', text });
+  return request;
 }
 
 /** A type that cannot be made without an imatrix gets one from the default text. */

@@ -4,7 +4,7 @@
  *   rows + model ──▶ choiceSection, qualitySection ──▶ Markdown
  */
 
-import { markdownText } from '../../../../proto/encoding/escape.ts';
+import { codeBlock, codeText, markdownText, posixWord } from '../../../../proto/encoding/escape.ts';
 import type { Figure, FileScore } from '../../../../proto/events/score.ts';
 import { memoryArgument } from '../../../../proto/requests/memory-arguments.ts';
 import type { GpuMemory } from '../../../../proto/requests/requests.ts';
@@ -20,12 +20,13 @@ import {
   type Sized,
 } from '../../advice/memory.ts';
 import { placeFile } from '../../advice/offload.ts';
+import { perplexityCommands, SOURCE_PLACEHOLDER } from '../../advice/perplexity-commands.ts';
 import { typeAdvice } from '../../advice/type-advice.ts';
 import { overflowsOnCpu } from '../../importance/overflow.ts';
 import { DEFAULT_TYPE, findDefaultFile } from '../../recipe/best.ts';
 import { BEST_SUFFIX, MIX_SUFFIX, parseFtype } from '../../recipe/ftypes.ts';
 import { PICTURE_FILE, pictureOf } from './card-chart.ts';
-import type { CardRow } from './card-rows.ts';
+import { type CardRow, isUnmeasured } from './card-rows.ts';
 
 const CONTEXTS = [4096, 32_768];
 
@@ -66,6 +67,10 @@ const SUFFIXES: readonly (readonly [RegExp, string])[] = [
   [/^(?!like-).*-MR$/, `\`-MR\`: ${MIX}, and ${REFINED}.`],
   [/^(?!like-).*_MIXR$/, `\`_MIXR\`: ${MIX}, and ${REFINED}. ${SCALED}`],
   [/^(?!like-).*-MIXR$/, `\`-MIXR\`: ${MIX}, and ${REFINED}. ${SCALED}`],
+  [
+    /_EST$/,
+    "`_EST`: about the size of the type in its name. A fixed table and the importance matrix have chosen each tensor's type.",
+  ],
   [/_R$/, `\`_R\`: the types and size of the name before it, but ${REFINED}.`],
   [
     /(?<!MXFP4)_MOE(_R)?$/,
@@ -201,7 +206,8 @@ function betterText({ bytes, score, isScaled }: CardRow, rows: readonly CardRow[
 
 function verdict(row: CardRow): string {
   if (overflowsOnCpu(row.overflows)) return '**avoid**: may compute NaN in llama.cpp';
-  return qualityText(row) + (row.overflows ? '; may compute NaN on a GPU' : '');
+  const unmeasured = isUnmeasured(row) ? '; **not measured**' : '';
+  return qualityText(row) + unmeasured + (row.overflows ? '; may compute NaN on a GPU' : '');
 }
 
 function qualityText({ note, score, ftype }: CardRow): string {
@@ -227,6 +233,20 @@ export function qualitySection(rows: readonly CardRow[], isHuman: boolean): stri
     ...(pictureOf(rows) === undefined ? [] : [`![KL divergence over size](${PICTURE_FILE})`]),
     tableOf(['KL divergence on', ...first.kinds.map(({ kind }) => markdownText(kind))], lines),
     ...scored.flatMap((file) => gainText(file, scored)),
+  ].join('\n\n');
+}
+
+/** Stands in for the scores of the files whose types come from a table. */
+export function unmeasuredSection(rows: readonly CardRow[]): string {
+  const unmeasured = rows.filter(isUnmeasured);
+  if (unmeasured.length === 0) return '';
+  const names = unmeasured.map(({ name }) => markdownText(name)).join(', ');
+  const files = unmeasured.map(({ files: [first] }) => posixWord(first));
+  return [
+    '## Not measured',
+    `quantd did not run this model to make or to score ${names}. It chose the types with a table of sensitivities that were measured on other models, so it is not known how much these files gain over the ordinary types.`,
+    `llama.cpp can measure them. Take the source as ${codeText(SOURCE_PLACEHOLDER)} and a text of at least 4096 tokens, and compare the lines that begin with ${codeText('Mean KLD')}; less is better:`,
+    codeBlock('sh', perplexityCommands(SOURCE_PLACEHOLDER, files)),
   ].join('\n\n');
 }
 

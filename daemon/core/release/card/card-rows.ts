@@ -8,6 +8,7 @@ import type { PureLock } from '../../../../proto/formats/lockfile.ts';
 import type { GpuMemory } from '../../../../proto/requests/requests.ts';
 import type { MadeFile } from '../../advice/best-file.ts';
 import { isCompanion } from '../../plan/mmproj.ts';
+import { ESTIMATED_SUFFIX } from '../../recipe/ftypes.ts';
 
 export interface CardRow extends MadeFile {
   /** Paths in the release. */
@@ -52,6 +53,15 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'options'>): C
     return [{ ...made, files, note: own?.note, isRefined, isScaled, gpu }];
   });
   return rows.sort((a, b) => b.bytes - a.bytes);
+}
+
+/** Whether a table has chosen its types. */
+export function isEstimated({ name }: Pick<CardRow, 'name'>): boolean {
+  return name.endsWith(ESTIMATED_SUFFIX);
+}
+
+export function isUnmeasured(row: CardRow): boolean {
+  return isEstimated(row) && row.score === undefined;
 }
 
 /** The rows, and each companion under the name of its file. */

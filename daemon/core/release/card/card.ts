@@ -22,10 +22,10 @@ import { parseFtype } from '../../recipe/ftypes.ts';
 import { isScoredAsBest } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { changesSection } from './card-changes.ts';
-import { choiceSection, qualitySection } from './card-choice.ts';
+import { choiceSection, qualitySection, unmeasuredSection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
 import { promptsSection } from './card-prompts.ts';
-import { type CardRow, rowsOf } from './card-rows.ts';
+import { type CardRow, isEstimated, rowsOf } from './card-rows.ts';
 import { chatSection, runSection } from './card-run.ts';
 import { samplingSection } from './card-sampling.ts';
 import { wrongValue } from './lint-card.ts';
@@ -81,6 +81,7 @@ export function sectionOf(facts: CardFacts): string {
     chatSection(facts.chatFormat),
     facts.use === 'embedding' ? (kept(PROMPTS) ?? promptsSection(facts.sentenceSettings)) : '',
     qualitySection(rows, isScoredAsBest(lock)),
+    unmeasuredSection(rows),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
@@ -141,8 +142,10 @@ function methodLines(
   return [
     plain.length > 0 &&
       `- ${plain.join(', ')}: the same tensors as ${contracts.rules} makes with the same options.`,
-    outputs.some(({ searched }) => searched) &&
+    outputs.some(({ searched, name = '' }) => searched && !isEstimated({ name })) &&
       '- In mixes, a search on calibration text chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
+    rows.some(isEstimated) &&
+      '- In `_EST` files, a fixed table and the importance matrix chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
     rows.some(({ isRefined }) => isRefined) &&
       "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks, so that the output of each matrix changes least.",
     scaled.length > 0 &&

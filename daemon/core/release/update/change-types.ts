@@ -14,7 +14,13 @@ import {
 import type { MixSize, QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import { blockTypes } from '../../gguf/block-types.ts';
 import { DEFAULT_FILES, DEFAULT_TYPE, findDefaultFile } from '../../recipe/best.ts';
-import { BEST_SUFFIX, OLD_DEFAULT_SUFFIX, parseTypeName } from '../../recipe/ftypes.ts';
+import {
+  BEST_SUFFIX,
+  ESTIMATED_SUFFIX,
+  MIX_SUFFIX,
+  OLD_DEFAULT_SUFFIX,
+  parseTypeName,
+} from '../../recipe/ftypes.ts';
 import { refinedName } from '../../recipe/refined.ts';
 import { rowsOf } from '../card/card-rows.ts';
 import { updateFaults } from './faults.ts';
@@ -63,10 +69,13 @@ export function withEntries<Request extends Typed>(
 /** Users type names in any case. */
 const fold = (name: string): string => name.toUpperCase();
 
-/** The refined mixes of a type's size among these names. */
+const isBestName = (name: string): boolean =>
+  BEST_SUFFIX.test(name) || name.endsWith(ESTIMATED_SUFFIX);
+
+/** The refined or estimated mixes of a type's size among these names. */
 function listBest(names: readonly string[], type: string): string[] {
   return names.filter(
-    (name) => BEST_SUFFIX.test(name) && fold(name.replace(BEST_SUFFIX, '')) === fold(type),
+    (name) => isBestName(name) && fold(name.replace(MIX_SUFFIX, '')) === fold(type),
   );
 }
 
@@ -119,18 +128,22 @@ export function listRemaining(lock: PureLock, removed: readonly string[]): Entry
 }
 
 /**
- * What `--add` asks for. In a release that has refined mixes, a type stands for the best file of its size.
+ * What `--add` asks for. In a release that has refined or estimated mixes, a type stands for the best file of its size.
  * @throws FaultError unknownFtype
  */
 export function listAdded(lock: PureLock, sizes: readonly MixSize[], isPlain: boolean): Entry[] {
   const names = rowsOf(lock).map(({ name }) => name);
-  const isBest = !isPlain && names.some((name) => BEST_SUFFIX.test(name));
+  const isBest = !isPlain && names.some(isBestName);
+  const isEstimated = !names.some((name) => BEST_SUFFIX.test(name));
+  const steps = isEstimated ? ({ estimated: true } as const) : ({ refine: true } as const);
+  const bestNames = (type: string) =>
+    isEstimated ? [type + ESTIMATED_SUFFIX] : nameBest(type, names);
   const entries = sizes.flatMap((size): Entry | Entry[] => {
-    const refine = isBest && ({ refine: true } as const);
-    if (!('type' in size)) return { kind: 'size', name: 'a mix', size: { ...size, ...refine } };
+    if (!('type' in size))
+      return { kind: 'size', name: 'a mix', size: { ...size, ...(isBest && steps) } };
     const { name, ftype } = parseTypeName(size.type);
     const isLossy = blockTypes[ftype.type].quantized && ftype.type !== 'Q8_0';
-    const types = isBest && isLossy && name === ftype.name ? nameBest(name, names) : [name];
+    const types = isBest && isLossy && name === ftype.name ? bestNames(name) : [name];
     return types.map((type) => ({ kind: 'type', name: type, type }));
   });
   return entries.filter(({ name }) => !names.map(fold).includes(fold(name)));

@@ -1,7 +1,7 @@
 /**
  * Finds the types of each mix that a request asks for by its size.
  *
- *   probes + errors of tensors ──▶ chooseMix ──▶ an output of the recipe
+ *   probes, unless the mix is estimated + errors of tensors ──▶ chooseMix ──▶ an output of the recipe
  *
  * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
@@ -93,7 +93,7 @@ export async function beginSearch({
   await digests();
   const targets = spec.expected.search?.targets ?? [];
   const { shortPass, probes } = searchTokens(probesFor(targets).length);
-  progress.begin('search', (spec.hasShortPass ? shortPass : 0) + probes);
+  if (spec.passes.search) progress.begin('search', (spec.hasShortPass ? shortPass : 0) + probes);
   return probesJoinShortPass(spec, windows) ? shortPass + probes : shortPass;
 }
 
@@ -141,59 +141,77 @@ function reportTargets({ report }: SearchInputs, found: MixTargets): MixTargets 
 }
 
 async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
-  const { spec, source, described, ports, drain } = run;
+  const { spec, source } = run;
   assert(spec.request.kind === 'quantize', 'only a quantization has sizes');
+  const fileDigests = await run.digests();
+  const probing = spec.passes.search && (await openProbing(run));
+  return new Search(run, spec.request, mixing, probing?.model ?? { source, fileDigests }, probing);
+}
+
+async function openProbing({
+  text,
+  source,
+  described,
+  ports,
+  drain,
+}: SearchInputs): Promise<Probing> {
   const defaultText = calibrationRequest.parse({
     default: true,
     chunks: DEFAULT_CHUNKS,
   });
   const { calibration } =
-    run.text ?? (await openCalibration(defaultText, described.model, ports, drain));
-  // Joins a hash that is still running. Afterwards the digests are known, and need no progress bar.
-  await run.digests();
+    text ?? (await openCalibration(defaultText, described.model, ports, drain));
+  // The digests are known by now, and need no progress bar.
   const silent = { drain, progress: new Progress(ports.clock, () => undefined) };
   const known = await readModelInfo(described.name, source, described, silent);
-  const probed = { ...known, name: described.name, source };
-  return new Search(run, spec.request, mixing, probed, calibration);
+  return { model: { ...known, name: described.name, source }, text: calibration };
 }
 
 function probesFor(targets: readonly Target[]): Probe[] {
-  const free = targets.flatMap((target) => target.free);
+  const free = targets.flatMap((target) => (target.isEstimated ? [] : target.free));
   const names = new Set(free.map(({ tensor }) => tensor.name));
   return probesOf([...names]);
 }
 
-type Probed = Parameters<typeof probeSource>[0];
+interface Probing {
+  readonly model: Parameters<typeof probeSource>[0];
+  readonly text: Calibration;
+}
+
+type HashedSource = Pick<Probing['model'], 'source' | 'fileDigests'>;
 
 class Search {
   readonly #run: SearchInputs;
   readonly #request: QuantizeRequest;
   readonly #mixing: Mixing;
-  readonly #source: Probed;
-  readonly #text: Calibration;
+  readonly #source: HashedSource;
+  /** Undefined if all mixes are estimated. */
+  readonly #probing: Probing | undefined;
 
   constructor(
     run: SearchInputs,
     request: QuantizeRequest,
     mixing: Mixing,
-    source: Probed,
-    text: Calibration,
+    source: HashedSource,
+    probing: Probing | undefined,
   ) {
     this.#run = run;
     this.#request = request;
     this.#mixing = mixing;
     this.#source = source;
-    this.#text = text;
+    this.#probing = probing;
   }
 
   /** The probes and the sampled rows. */
   async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
+    if (this.#probing === undefined) return await this.#copySamples(targets, false);
+    const { model, text } = this.#probing;
     const { ports } = this.#run;
     // The download has the progress bar, or the pass whose sweep these tasks join.
     const progress = new Progress(ports.clock, () => undefined);
-    const scoring = this.#probing({ ...this.#run, progress });
+    const scoring = this.#scoring(text, { ...this.#run, progress });
     const probes = probesFor(targets).map(({ tensors }) => tensors);
-    const probing = await probeTasks(this.#source, probes, scoring);
+    const probing = await probeTasks(model, probes, scoring);
     return [...probing, ...(await this.#copySamples(targets, probing.length > 0))];
   }
 
@@ -216,10 +234,10 @@ class Search {
     return this.#run.windows.deletesFiles ? this.#run.state : undefined;
   }
 
-  #probing(context: Scoring['context']): Scoring {
+  #scoring(text: Calibration, context: Scoring['context']): Scoring {
     const ports = { ...this.#run.ports, network: this.#run.ports.network() };
     const wanted = { chunks: GROUP_CHUNKS, tokens: PROBE_TOKENS };
-    const calibration = excerptOf(this.#text, wanted, ports.sha256);
+    const calibration = excerptOf(text, wanted, ports.sha256);
     const { progress: steps } = context;
     return { stage: 'search', counted: PROBE_POSITIONS, calibration, context, ports, steps };
   }
@@ -227,22 +245,17 @@ class Search {
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
     const { spec, windows, report } = this.#run;
     const probes = probesFor(targets);
-    const tokens = searchTokens(probes.length);
-    const rounded = probes.map(({ tensors }) => tensors);
     const tasks = windows.sharesSweeps ? await this.tasks(targets) : [];
     const swept = windows.sharesSweeps ? runTasks(this.#run, tasks) : Promise.resolve();
     // Sampling needs the rows that a stream has yet to copy or to verify.
     const copies = tasks.filter(({ tokens: passed }) => passed === 0);
     const isCopying = copies.some((task) => windows.all.some((each) => task.needs(each)));
     if (isCopying || this.#run.ports.quarantine.isPending) await swept;
-    const part = beginPart(this.#run, probesJoinShortPass(spec, windows) ? 0 : tokens.probes);
-    const scoring = this.#probing(part.context);
-    const probing = swept.then(() => probeSource(this.#source, rounded, scoring));
+    const probing = this.#probe(probes, swept);
     // This machine samples the errors while it waits for the others' layers.
     const sampling = this.#sampleTargets(targets);
     await Promise.allSettled([probing, sampling]);
     const divergences = await probing;
-    part.end();
     const measured = {
       probes: probes.map((probe, at) => ({ ...probe, divergence: divergences[at] ?? 0 })),
       withHeadGram: listHeadTensors(spec.passes.calibration?.model.layers ?? []),
@@ -264,8 +277,8 @@ class Search {
         name,
         bytes,
         bytesAsked: target.bytes,
-        probes: sensitivities,
-        estimatedKld,
+        probes: target.isEstimated ? [] : sensitivities,
+        estimatedKld: target.isEstimated ? undefined : estimatedKld,
         recipe,
       });
       if (bytes < target.bytes * (1 - SLACK)) {
@@ -277,6 +290,20 @@ class Search {
       found.push(output);
     }
     return found;
+  }
+
+  /** The divergence of each probe, once the sweep has ended. */
+  async #probe(probes: readonly Probe[], swept: Promise<void>): Promise<number[]> {
+    if (this.#probing === undefined) return await swept.then(() => []);
+    const { spec, windows } = this.#run;
+    const steps = probesJoinShortPass(spec, windows) ? 0 : searchTokens(probes.length).probes;
+    const part = beginPart(this.#run, steps);
+    const scoring = this.#scoring(this.#probing.text, part.context);
+    await swept;
+    const rounded = probes.map(({ tensors }) => tensors);
+    const divergences = await probeSource(this.#probing.model, rounded, scoring);
+    part.end();
+    return divergences;
   }
 
   /** The errors of each tensor, by whether its channels are scaled. */
