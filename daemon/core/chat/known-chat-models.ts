@@ -18,7 +18,8 @@ export function whyChatModel(
   const isCompanion = !values.has('tokenizer.ggml.tokens') || architecture.endsWith('-assistant');
   if (isCompanion || words.includes('base')) return undefined;
   if (hasOnlyTekken) return 'models with only tekken.json chat, unless "Base" is in their name';
-  if (read('tokenizer.ggml.pre') === 'qwen4') return 'Qwen4 models chat, unless "Base" is in their name';
+  if (read('tokenizer.ggml.pre') === 'qwen4')
+    return 'Qwen4 models chat, unless "Base" is in their name';
   if (CHAT_ARCHITECTURES.includes(architecture))
     return `models of the architecture ${architecture} chat, unless "Base" is in their name`;
   const marks = architecture.startsWith('gemma') ? [...CHAT_WORDS, 'it'] : CHAT_WORDS;
