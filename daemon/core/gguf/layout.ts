@@ -185,11 +185,16 @@ function place(
   return { placed, fileBytes: offset };
 }
 
+/** The shape as the header has it. */
+export function paddedShape({ shape, dimensions = shape.length }: LayoutTensor): number[] {
+  return Array.from({ length: dimensions }, (_, at) => shape[at] ?? 1);
+}
+
 function writeTensorInfo(writer: ByteWriter, tensor: PlacedTensor, dataStart: number): void {
   writeString(writer, tensor.name);
-  const { shape, dimensions = shape.length } = tensor;
-  writeU32(writer, dimensions);
-  for (let at = 0; at < dimensions; at++) writeSize(writer, shape[at] ?? 1);
+  const shape = paddedShape(tensor);
+  writeU32(writer, shape.length);
+  for (const elements of shape) writeSize(writer, elements);
   writeU32(writer, blockTypes[tensor.type].id);
   // In the file, offsets count from the start of the data.
   writeSize(writer, tensor.offset - dataStart);

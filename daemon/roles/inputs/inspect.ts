@@ -16,6 +16,7 @@ import type {
 } from '../../../proto/reports/inspect.ts';
 import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
 import { parseSafetensorsHeader } from '../../core/checkpoint/safetensors.ts';
+import { paddedShape } from '../../core/gguf/layout.ts';
 import type { KeyValue, MetadataValue } from '../../core/gguf/metadata.ts';
 import { type GgufFile, parseGguf } from '../../core/gguf/reader.ts';
 import { firstOf } from '../../core/gguf/stored-elements.ts';
@@ -85,13 +86,10 @@ export async function readGguf(reader: FileReader, file: string): Promise<GgufFi
 }
 
 function reportGguf(file: string, gguf: GgufFile): InspectReport {
-  const tensors = gguf.tensors.map(({ name, type, shape, offset, bytes }) => ({
-    name,
-    type,
-    shape,
-    offset,
-    bytes,
-  }));
+  const tensors = gguf.tensors.map((tensor) => {
+    const { name, type, offset, bytes } = tensor;
+    return { name, type, shape: paddedShape(tensor), offset, bytes };
+  });
   return {
     kind: 'gguf',
     file,

@@ -10,6 +10,7 @@ import { FaultError } from '../../../../proto/fault.ts';
 import { layoutGguf } from '../../gguf/layout.ts';
 import type { KeyValue, MetadataValue } from '../../gguf/metadata.ts';
 import { type GgufPart, parseGguf } from '../../gguf/reader.ts';
+import { withoutLastOnes } from '../../gguf/tensor-size.ts';
 import { mayBeQuantized } from '../categories.ts';
 import type { Model } from '../family.ts';
 import { describeGguf, fileStem } from './gguf-model.ts';
@@ -43,7 +44,7 @@ test('keys keep their order and bytes, and tensors their offsets', async () => {
       );
       expect(listed(general).map(({ key, value }) => ({ key, value }))).toEqual(kept);
       expect(tensors.map(({ name, shape }) => ({ name, shape }))).toEqual(
-        request.tensors.map(({ name, shape }) => ({ name, shape })),
+        request.tensors.map(({ name, shape }) => ({ name, shape: withoutLastOnes(shape) })),
       );
       const alignment = Math.max(32, request.alignment);
       const encoded = layoutGguf({ metadata: general, tensors: [], alignment });

@@ -29,7 +29,8 @@ const codeOf = (pieces: Uint8Array): string | undefined => {
 // Goal: transformers 5 saves no tokenizer.model, and the GGUF of such a fine-tune must not cut text
 // otherwise than it does. Method: the ids that its tokenizer gives.
 test("without tokenizer.model, text is tokenized as the checkpoint's tokenizer does it", async () => {
-  const vocabulary = vocabularyOf(describeModel(without, 'x'));
+  // These are raw prompts, which get the first space that a chat lacks.
+  const vocabulary = { ...vocabularyOf(describeModel(without, 'x')), addsSpace: true };
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
   const model = models.find(({ name }) => name === 'mistral');
   if (model === undefined) throw new Error('there is a model');
