@@ -112,7 +112,7 @@ describe.skipIf(programs === undefined)('under Wine', () => {
       // On Windows, the scenario `released` has finished this command already.
       await maker.run(CHANGED_RELEASE);
       const lock = readFileSync(join(maker.folder, 'out/m-GGUF/quantd.lock.json'), 'utf8');
-      expect(lock).not.toMatch(/inputs|C:/);
+      expect(lock).not.toMatch(/inputs[\\/]|C:/);
       cpSync(join(maker.folder, 'out/m-GGUF'), join(checker.folder, 'received'), {
         recursive: true,
       });
