@@ -221,10 +221,12 @@ export const madeModels: readonly MadeModel[] = [
 
 /** As `llama-quantize` would find it: vectors are F32 and matrices of one type. */
 function typed({ tensors }: MadeModel, type: BlockTypeName) {
+  // A router keeps its type, and no output may have NVFP4 without a scale.
+  const isPlain = (name: string): boolean => type === 'NVFP4' && name.includes('ffn_gate_inp');
   return tensors.map(({ name, shape }) => ({
     name,
     shape,
-    type: shape.length === 1 ? ('F32' as const) : type,
+    type: shape.length === 1 || isPlain(name) ? ('F32' as const) : type,
   }));
 }
 
