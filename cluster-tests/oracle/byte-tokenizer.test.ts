@@ -99,7 +99,8 @@ async function readKeys(name: string): Promise<KeyValue[]> {
   const file = join(published, name, 'official.json');
   const { keys } = JSON.parse(await readFile(file, 'utf8')) as Listing;
   return Object.entries(keys).flatMap(([key, { type, value }]) => {
-    if (!key.startsWith('tokenizer.')) return [];
+    // Our llama.cpp is older than v1.1.0, and does not obey the scheme.
+    if (!key.startsWith('tokenizer.') || key.endsWith('.prepend_scheme')) return [];
     const [of, array] = type.replace('str', 'string').split(' ').toReversed();
     const typed = array === undefined ? { type: of, value } : { type: 'array', of, value };
     return [{ key, value: typed as MetadataValue }];

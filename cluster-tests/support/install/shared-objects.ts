@@ -11,6 +11,7 @@
  * the packages', the image compiles itself, and it links and tests the addon.
  */
 
+import { execFileSync } from 'node:child_process';
 import { copyFile, mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
@@ -34,13 +35,15 @@ export async function shareObjects(from: string, into: string): Promise<number> 
 
 /** Writes `g++` to a directory, for the front of a PATH. */
 export async function shareCompiler(from: string, into: string): Promise<void> {
+  // Another compiler would give the objects other names, and compile them all.
+  const compiler = execFileSync('sh', ['-c', 'command -v g++'], { encoding: 'utf8' }).trim();
   // The last word is the file to make: an object's has the process behind its name.
   const script = `#!/bin/sh
 for made; do :; done
 name=$(basename "$made")
 lent="${objectsOf(from)}/\${name%.*}"
 case "$name" in *.o.*) [ -f "$lent" ] && exec cp "$lent" "$made" ;; esac
-exec /usr/bin/g++ "$@"
+exec "${compiler}" "$@"
 `;
   await writeFile(join(into, 'g++'), script, { mode: 0o755 });
 }

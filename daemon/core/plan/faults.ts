@@ -43,11 +43,13 @@ export const planFaults = {
     exit: exitCodes.usage,
     what: 'the value of a metadata key does not fit the model',
     hint: "it is probably meant for another model; quantd inspect SOURCE shows this one's keys",
+    remedies: [remedies.options],
   },
   ignoredKey: {
     code: 'QD-4344',
     exit: exitCodes.usage,
     what: 'llama.cpp would not read this metadata key',
     hint: 'quantd inspect SOURCE shows the keys of the model',
+    remedies: [remedies.options],
   },
 } as const satisfies Record<string, FaultKind>;
