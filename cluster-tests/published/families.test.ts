@@ -59,7 +59,9 @@ function ggufOf(name: string): Promise<string> {
 // ids that the checkpoint's own tokenizer gives.
 test.each(models)('$name tokenizes text to the golden ids', async (model) => {
   const described = describeModel(await readCheckpoint(join(published, model.name)), model.name);
-  const vocabulary = vocabularyOf(described);
+  // The ids are those of a llama.cpp before v1.1.0, which does not obey the scheme. chats.test.ts covers that.
+  const keys = described.vocabulary.filter(({ key }) => !key.endsWith('.prepend_scheme'));
+  const vocabulary = vocabularyOf({ ...described, vocabulary: keys });
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
   for (const prompt of await promptsOf(model)) {
     const { text, ids, textIds = ids } = prompt;

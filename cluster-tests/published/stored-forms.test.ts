@@ -231,7 +231,9 @@ describe('whole runs', () => {
     const sumsOf = async (of: string): Promise<string[]> => {
       const { tensors } = await listGguf(await matrixOf(of));
       const first = tensors.filter(({ name }) => !/attn_gate|ssm_alpha/.test(name));
-      return first.map(({ name, sha256 }) => `${name.replace(joined, '$1')} ${sha256}`).sort();
+      // The checkpoint's imatrix has these entries under both names.
+      const lines = first.map(({ name, sha256 }) => `${name.replace(joined, '$1')} ${sha256}`);
+      return [...new Set(lines)].sort();
     };
     expect(await sumsOf(at('joined.gguf'))).toEqual(await sumsOf(source));
   });

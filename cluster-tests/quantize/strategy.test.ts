@@ -8,6 +8,7 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
+import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import { totalBytes } from '../../daemon/core/run/byte-ranges.ts';
 import type { BegunWindows, RunConditions } from '../../daemon/core/run/conditions.ts';
 import { describeExtraReads } from '../../daemon/core/run/describe-strategy.ts';
@@ -82,7 +83,7 @@ async function resolve(fields: object) {
     skipsWeights: true,
     clock: { now: () => 0 },
     parseYaml: async () => ({}),
-    openTemplate: () => ({ render: () => '', whyLlamaRefuses: () => undefined }),
+    openTemplate: openChatTemplate,
   };
   // Selecting the outputs of a new folder uses no other port.
   const session = { request, source, ports, drain, report: () => undefined } as unknown as Session;
