@@ -18,7 +18,7 @@ import { spareBytes, VRAM_HINT } from '../advice/memory-limit.ts';
 import { type CardShares, neededRamGb, placeFile } from '../advice/offload.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
-import { hasMeans, type Importance, type TensorImportance } from '../importance/importance.ts';
+import type { Importance, TensorImportance } from '../importance/importance.ts';
 import { isOfExperts, layerOf, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
@@ -263,7 +263,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     ftype,
     plain: 'type' in size ? ftype : below.ftype,
     isEstimated: mixing.forward === undefined,
-    refine: isRefined(size, mixing),
+    refine: size.refine === true,
     scale: size.refine === true && !size.unscaled,
     bytes,
     gpu,
@@ -280,10 +280,6 @@ function activeWeightsOf({ model, forward }: Mixing): Map<string, number> {
 }
 
 type Tensors = Pick<Target, 'free' | 'fixed'>;
-
-function isRefined({ refine, estimated }: MixSize, { importance }: Mixing): boolean {
-  return refine === true || (estimated === true && hasMeans(importance));
-}
 
 function keepsTypes(size: MixSize): boolean {
   const isBest = size.refine === true || size.estimated === true;

@@ -1,8 +1,7 @@
 /**
  * The three steps that improve an output. docs/internals/refine.md describes them.
  *
- *   _MIX: search        _R: refine        -MR: search, refine        _MIXR: search, scale, refine
- *   _EST: search with a table, and refine if the imatrix has the inputs' means
+ *   _MIX, _EST: search        _R: refine        -MR: search, refine        _MIXR: search, scale, refine
  */
 
 export interface Steps {

@@ -97,13 +97,10 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
 function contractsOf(facts: LockFacts): PureLock['contracts'] {
   const { selfTests, model, outputs, sha256 } = facts;
   const made = outputs.flatMap(({ tensors }) => tensors.map(([, type]) => type));
-  const isRefined =
-    facts.moments !== undefined ||
-    !!facts.options.recipe?.plain.output.some(({ refine }) => refine);
   const types = digestsOf(selfTests.types, [
     ...model.tensors.map(sourceType),
     ...made,
-    ...(isRefined ? [REFINED] : []),
+    ...(facts.moments ? [REFINED] : []),
     ...(hasImprovedOutputs(facts.options) ? [SCALED] : []),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
@@ -113,7 +110,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     quantizers: over(types),
     types,
     ...(facts.base && { merging: MERGE_VERSION }),
-    refining: isRefined ? REFINING : undefined,
+    refining: facts.moments && REFINING,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };
 }

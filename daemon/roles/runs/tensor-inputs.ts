@@ -71,10 +71,7 @@ export async function digestInputs(
         canonicalJson([output.isRefined === true, output.isScaled === true, weighted]),
         ...fields,
       ]);
-    const values = weighted.flatMap((name) => {
-      const { digests = [], means } = importance?.tensors.get(name) ?? {};
-      return output.isRefined && means ? [...digests, ...means.digests] : digests;
-    });
+    const values = weighted.flatMap((name) => importance?.tensors.get(name)?.digests ?? []);
     return {
       ...modelWeights,
       calibration: calibration && digest([calibration]),

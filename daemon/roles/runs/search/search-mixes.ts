@@ -54,9 +54,6 @@ const DEFAULT_CHUNKS = 20;
 // More samples at a time would saturate the main thread, which the probes need between two layers.
 const THREADS_PER_SAMPLE = 16;
 
-const NO_MEANS =
-  'the imatrix lacks the means of the inputs (in_sum), so the blocks are not refined; a GGUF imatrix from llama.cpp 1.2 has them';
-
 type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
 
 /**
@@ -138,10 +135,7 @@ async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
 function reportTargets({ report }: SearchInputs, found: MixTargets): MixTargets {
   const { mixing } = found;
   const targets = found.targets.map((target) => avoidOverflow(target, mixing.importance));
-  const unrefined = targets.some(({ isEstimated, refine }) => isEstimated && !refine)
-    ? [NO_MEANS]
-    : [];
-  for (const text of new Set([...targets.flatMap(({ notices }) => notices), ...unrefined]))
+  for (const text of new Set(targets.flatMap(({ notices }) => notices)))
     report({ type: 'notice', text });
   return { mixing, targets };
 }
