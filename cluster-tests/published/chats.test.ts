@@ -45,7 +45,9 @@ function render(name: string): string {
   const named = Object.entries(readJson(name, 'tokenizer_config.json'))
     .filter(([key, token]) => key.endsWith('_token') && token)
     .map(([key, token]) => [key, token.content ?? token]);
-  return new Template(readTemplate(name) ?? '').render({
+  // This library has only the shorter form of that test.
+  const template = (readTemplate(name) ?? '').replaceAll('sameas false', 'false');
+  return new Template(template).render({
     ...Object.fromEntries(named),
     messages: CONVERSATION,
     add_generation_prompt: true,
