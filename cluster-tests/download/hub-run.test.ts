@@ -79,6 +79,9 @@ function countMissingFragments(data: string, file: string): number {
   return Math.ceil(statSync(join(CHECKPOINT, file)).size / MIB) - stored.length;
 }
 
+const headerBytes = (file: string): number =>
+  8 + readFileSync(join(CHECKPOINT, file)).readUInt32LE(0);
+
 test('a run killed while downloading resumes, and matches a run on a local copy', async () => {
   const data = at('data');
   const stalled = new Promise<void>((resolve) => {
@@ -123,7 +126,9 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
     const resumedBytes = bytes - (servedAtKill.get(file) ?? 0);
     if (fragments === undefined) expect(bytes).toBe(statSync(join(CHECKPOINT, file)).size);
     // If the daemon resumes the run first, the command's dry run downloads the header of each unfinished file again.
-    else expect(resumedBytes, file).toBeLessThanOrEqual((fragments + 1) * MIB);
+    // It also reads that header twice by itself, to compare the two.
+    else
+      expect(resumedBytes, file).toBeLessThanOrEqual((fragments + 1) * MIB + 2 * headerBytes(file));
   }
   // The next command finds the source in the cache, which quantd clean empties.
   const served = new Map(hub.served);
