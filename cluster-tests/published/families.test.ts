@@ -59,7 +59,7 @@ function ggufOf(name: string): Promise<string> {
 // ids that the checkpoint's own tokenizer gives.
 test.each(models)('$name tokenizes text to the golden ids', async (model) => {
   const described = describeModel(await readCheckpoint(join(published, model.name)), model.name);
-  // The ids are those of a llama.cpp before v1.1.0, which does not obey the scheme. chats.test.ts covers that.
+  // The golden ids come from a llama.cpp before v1.1.0, which ignores `prepend_scheme`.
   const keys = described.vocabulary.filter(({ key }) => !key.endsWith('.prepend_scheme'));
   const vocabulary = vocabularyOf({ ...described, vocabulary: keys });
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });

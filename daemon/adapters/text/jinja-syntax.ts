@@ -97,7 +97,7 @@ function isCalled(tokens: readonly Token[], at: number): boolean {
   return !KEYWORDS.includes(value) || tokens[at - 1]?.type === 'Pipe';
 }
 
-/** The position of each closing bracket, by that of its opening one. */
+/** Maps the index of each opening bracket to the index of its closing bracket. */
 function pairBrackets(tokens: readonly Token[]): Map<number, number> {
   const partners = new Map<number, number>();
   const unclosed: number[] = [];

@@ -103,7 +103,7 @@ interface Costs {
   readonly choices: readonly (TimedChoice & { readonly type: BlockTypeName })[];
 }
 
-/** What a unit of error has cost in each tensor's probe. */
+/** The KL divergence per unit of quantization error, as each tensor's probe measured it. */
 function measureSensitivities(
   { free }: Target,
   { probes, errors }: Measurements,

@@ -49,7 +49,7 @@ const BAND_NAMES = ['first', 'middle', 'last'];
 /** Undefined for a kind that the table lacks. */
 function partsOf(name: string): readonly Kind[] | undefined {
   if (name.includes('.ffn_gate_up')) return ['gate and up', 'gate and up'];
-  // Categories also match longer names, such as those of routers and of low-rank factors.
+  // Categories also match longer names, such as router and low-rank tensor names.
   const isUsual =
     !name.includes('.ffn_') || /\.ffn_(?:gate|up|down)(?:_(?:ch|sh)?exps?)?\./.test(name);
   return isUsual ? PARTS[categoryInProbe(name)] : undefined;

@@ -35,7 +35,7 @@ export interface HeaderEffects {
   readonly stops: readonly string[];
   /** The ids of TEXT_PROBES and `specials`, with special tokens parsed. */
   readonly ids: ReadonlyMap<string, string> | FaultError;
-  /** As in Vocabulary: `ids` are then those of the nearest rule. */
+  /** The pre-tokenizer's name, if quantd lacks it. `ids` then come from the nearest known rule. */
   readonly unknownRule?: string | undefined;
   /** The special tokens that the source's chat format uses. */
   readonly specials: readonly string[];

@@ -40,7 +40,7 @@ export function chosenExperts(l: LayerBuilder, h: ExpertCounts, layer: number): 
   return expertsOf(layer);
 }
 
-/** In the input stage. */
+/** Adds the n-gram lookup to the input stage. */
 export function lookUpNgrams(l: LayerBuilder, table: TensorName, ngrams: Ngrams): void {
   lookUp(l, table, { into: NGRAMS, ngrams });
 }

@@ -34,7 +34,7 @@ const ngramLayer: Hparam<number, { readonly layers: number; readonly isLinear: b
 
 type Ngrams = Readonly<Record<'ngramSize' | 'headsPerNgram' | 'ngramHeads', number>>;
 
-/** By the name of the checkpoint's tensor: the key. */
+/** Maps a checkpoint tensor's name to its GGUF key. */
 const HASH_KEYS = {
   layer_multipliers: 'ple.layer_multipliers',
   ngram_heads_offsets: 'ple.head_offsets',
@@ -109,7 +109,7 @@ const rowWidth: Hparam<number, Ngrams & { readonly hidden: number }> = {
 const TABLE = 'per_layer_token_embd.weight';
 const SHARD = /\.ngram_embedding\.shard_\d+\.weight$/;
 
-/** Shards of the table and the rows of each, which are padded beyond those of the heads. */
+/** The table's shard count and rows per shard. The shards are padded beyond the rows that the heads use. */
 const shards: Hparam<
   readonly [count: number, rows: number],
   { readonly hashes: { offsets: bigint[]; sizes: bigint[] } }
@@ -157,7 +157,7 @@ export const ngramHparams = {
   eos,
 };
 
-/** In the input stage. */
+/** Adds the n-gram table lookup to the input stage. */
 export function lookUpTable(
   l: LayerBuilder,
   h: ValuesOf<typeof tableHparams & typeof ngramHparams>,

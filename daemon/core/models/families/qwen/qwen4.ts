@@ -66,7 +66,8 @@ const outputGate: Hparam<void> = {
 
 const attentionHparams = {
   ...indexerHparams('indexer_n_heads', 'indexer_head_dim', 'indexer_budget'),
-  ...{ ratio, outputGate },
+  ratio,
+  outputGate,
   // transformers 5 renames the layers with full attention.
   isLinear: linearLayers({ otherName: 'indexed_attention', statesInterval: true }),
   indexerKeys: fixed('indexer_kv_heads', 1, 'llama.cpp assumes 1'),
@@ -80,8 +81,11 @@ const streamHparams = {
 const denseHparams = { ...dense, ...attentionHparams, ...streamHparams };
 const sparseHparams = { ...sparse, ...attentionHparams, ...streamHparams };
 const hparamsWithTable = {
-  ...{ ...sparse, ...attentionHparams, ...tableHparams },
-  ...{ ...streamHparams, ...ngramHparams },
+  ...sparse,
+  ...attentionHparams,
+  ...tableHparams,
+  ...streamHparams,
+  ...ngramHparams,
 };
 type Common = ValuesOf<typeof denseHparams>;
 
