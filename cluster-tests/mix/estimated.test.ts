@@ -106,6 +106,35 @@ test('a known architecture with a tensor that quantd cannot run is estimated too
   expect(modelsIn('novel')).toEqual(['m-Q4_K_M_EST.gguf']);
 });
 
+test('the means refine the blocks, and an imatrix without them still gives a mix', async () => {
+  copyRenamed(
+    'imatrix.gguf',
+    'older.gguf',
+    ['.in_sum\u0001', '.unread\u0001'],
+    ['.in_sum\u0002', '.unread\u0002'],
+  );
+  const older = ['--imatrix', at('older.gguf')];
+  const events = await mustRun('quantize', at(UNKNOWN), 'older', [...BEST, ...older]);
+  expect(JSON.stringify(events)).toContain('lacks the means');
+  const open = (folder: string) => readGguf(at(folder, 'm-Q3_K_M_EST.gguf'));
+  const [plain, refined] = [await open('older'), await open('best')];
+  const keys = [plain, refined].map(({ metadata }) =>
+    metadata.some(({ key }) => key === 'quantd.refine.method'),
+  );
+  expect(keys).toEqual([false, true]);
+  const changed = refined.tensors.filter(({ type, bytes }, index) => {
+    const other = plain.tensors[index];
+    return other?.type === type && !other.bytes.equals(bytes);
+  });
+  expect(changed.map(({ name }) => name)).toEqual(
+    expect.arrayContaining(['blk.1.attn_q.weight', 'blk.1.ffn_up_exps.weight']),
+  );
+  const recipe = ['--recipe', at('best/m-Q3_K_M_EST.toml'), ...older];
+  expect((await run('quantize', at(UNKNOWN), 'refused', recipe)).at(-1)).toMatchObject({
+    code: 'QD-5422',
+  });
+});
+
 test.each([
   [UNKNOWN, BEST, /QD-5305.*add --imatrix.*llama-imatrix -m/],
   [UNKNOWN, ['--fits', '1GB'], /QD-5305.*add --imatrix.*llama-imatrix -m/],

@@ -148,7 +148,7 @@ const mix = z.strictObject({
   unscaled: z.literal(true).optional(),
   /** Names it `-MIXR`, as version 0.10 named the default download of a release. Needs `refine`. */
   isDefault: z.literal(true).optional(),
-  /** Takes the sensitivities from a table, so that the model need not run, and names it `_EST`. Excludes the others. */
+  /** Names it `_EST`, and runs no model: a table has the sensitivities, and the imatrix's means stand in for Gram matrices. Excludes the others. */
   estimated: z.literal(true).optional(),
 });
 /** One pool of free RAM or VRAM, which must also hold this many tokens of context. */

@@ -9,7 +9,7 @@ import { squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
-import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
+import { gramSpanOf, isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
 import { LAYER_SHARE, type RunWork } from '../schedule/homes.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
@@ -134,11 +134,12 @@ export function outputBytes({ plan }: Pick<EstimateRequest, 'plan'>): number {
 }
 
 /** The pair of types for each extent of a task. */
-export function makingsOf({ tensor, extents, importance, columns, moments: gram }: Task): Making[] {
+export function makingsOf(task: Task): Making[] {
+  const { tensor, extents, importance, columns } = task;
   const element = sourceType(tensor);
   return extents.map(({ type, isRefined }) => {
     const isWeighted = importance !== undefined && isMadeWithImportance(type, element);
-    const moments = isRefined ? squareBytes(columns, gram?.span) / 2 / columns : undefined;
+    const moments = isRefined ? squareBytes(columns, gramSpanOf(task)) / 2 / columns : undefined;
     return { element, type, isWeighted, moments };
   });
 }

@@ -47,7 +47,7 @@ export function hasMassiveInput(tensor: string, importance: Float32Array): boole
 export const GRAM_COPIES = 3;
 
 const NUMBER_BYTES = 4;
-const DAMPING_MIN = 0.3;
+export const DAMPING_MIN = 0.3;
 // The entries of a split input are as noisy as before, so its spans are damped like wider ones.
 const SPLIT_DAMPING = 2.5;
 

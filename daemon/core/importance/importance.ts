@@ -17,12 +17,18 @@ import { sourceType } from '../models/row-groups.ts';
 import { importanceFaults } from './faults.ts';
 import { isRefinable } from './gram.ts';
 
-/** The weights of one tensor. */
-export interface TensorImportance {
+/** A number for each column of a tensor. */
+export interface ColumnNumbers {
   /** (slices, columns). */
   readonly weights: Float32Array;
   /** SHA-256 of the binary32 bytes, little endian, of each slice. */
   readonly digests: readonly Uint8Array[];
+}
+
+/** The weights of one tensor. */
+export interface TensorImportance extends ColumnNumbers {
+  /** The mean of each column's input, if the run refines with a given imatrix that has them (means.ts). */
+  readonly means?: ColumnNumbers | undefined;
   /** The lowest token count of any slice, if the imatrix records it. */
   readonly tokensMin?: number;
   /** The estimated size of its largest activations (overflow.ts). */
@@ -81,6 +87,10 @@ export const NO_IMPORTANCE: Importance = {
   misfits: new Map(),
 };
 
+export function hasMeans({ tensors }: Pick<Importance, 'tensors'>): boolean {
+  return tensors.values().some(({ means }) => means !== undefined);
+}
+
 /** How many weights a tensor of this shape needs: one per column, for every slice. */
 export function weightsWanted(shape: readonly number[]): number {
   const [columns = 1, , ...slices] = shape;
@@ -89,7 +99,7 @@ export function weightsWanted(shape: readonly number[]): number {
 
 /** Weights of one slice, such as those of one expert; undefined if the tensor has none. */
 export function sliceOf(
-  importance: TensorImportance | undefined,
+  importance: ColumnNumbers | undefined,
   slice: number,
 ): { readonly weights: Float32Array; readonly digest: Uint8Array } | undefined {
   if (importance === undefined) return undefined;
@@ -142,10 +152,11 @@ export function coverageNotices(
   // A tensor that keeps its type is copied.
   const stored = new Map(tensors.map((tensor) => [tensor.name, sourceType(tensor)]));
   const weighted = new Set<string>();
+  const hasMeasuredGram = !hasMeans({ tensors: covered });
   for (const { types, isRefined } of outputs) {
     for (const [name, type] of types) {
       // The output matrix has a Gram matrix even without an entry, and that calibrates it.
-      if (name === outputTensor && isRefined && isRefinable(type)) continue;
+      if (name === outputTensor && isRefined && hasMeasuredGram && isRefinable(type)) continue;
       if (usesImportance(type) && stored.get(name) !== type) weighted.add(name);
     }
   }

@@ -18,7 +18,7 @@ import { spareBytes, VRAM_HINT } from '../advice/memory-limit.ts';
 import { type CardShares, neededRamGb, placeFile } from '../advice/offload.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
-import type { Importance, TensorImportance } from '../importance/importance.ts';
+import { hasMeans, type Importance, type TensorImportance } from '../importance/importance.ts';
 import { isOfExperts, layerOf, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
@@ -213,7 +213,8 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
     return { asked: bytes, below, notices: roomy };
   }
   // Steps add keys to the header, which must not cost a file with kept types one of them.
-  const steps = { refine: size.refine, scale: size.refine && keepsTypes(size) && !size.unscaled };
+  const scale = size.refine && keepsTypes(size) && !size.unscaled;
+  const steps = { refine: isRefined(size, mixing), scale };
   const asked =
     'type' in size ? ordinaryOf(size.type, mixing, steps).bytes : fileBytesOf(size, mixing);
   const below = bySize.find(({ bytes }) => bytes <= asked);
@@ -263,7 +264,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     ftype,
     plain: 'type' in size ? ftype : below.ftype,
     isEstimated: mixing.forward === undefined,
-    refine: size.refine === true,
+    refine: isRefined(size, mixing),
     scale: size.refine === true && !size.unscaled,
     bytes,
     gpu,
@@ -280,6 +281,10 @@ function activeWeightsOf({ model, forward }: Mixing): Map<string, number> {
 }
 
 type Tensors = Pick<Target, 'free' | 'fixed'>;
+
+function isRefined({ refine, estimated }: MixSize, { importance }: Mixing): boolean {
+  return refine === true || (estimated === true && hasMeans(importance));
+}
 
 function keepsTypes(size: MixSize): boolean {
   const isBest = size.refine === true || size.estimated === true;

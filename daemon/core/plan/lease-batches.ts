@@ -45,8 +45,10 @@ export function batchTasks(plan: Plan, wanted: readonly WantedTask[]): WantedTas
 }
 
 /** The column weights and channel factors of a task. */
-export function listVectors({ importance, factors }: Task): Digested[] {
-  return [importance, factors?.columns, factors?.rows].filter((vector) => vector !== undefined);
+export function listVectors({ importance, means, factors }: Task): Digested[] {
+  return [importance, means, factors?.columns, factors?.rows].filter(
+    (vector) => vector !== undefined,
+  );
 }
 
 /** An expert's vectors go with its lease: a pull would cost the main thread more than their bytes do. */

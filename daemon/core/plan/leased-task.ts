@@ -113,6 +113,7 @@ export function describeTask(
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
     moments: isRefined ? task.moments?.digest : undefined,
     gramSpan: isRefined ? task.moments?.span : undefined,
+    means: isRefined ? task.means?.digest : undefined,
     headGram: isRefined ? task.headGram : undefined,
     columnFactors: task.factors?.columns?.digest,
     rowFactors: task.factors?.rows?.digest,
@@ -218,6 +219,7 @@ function readTask(leased: LeasedTask, hasOrigin: boolean, sha256: Sha256): Task 
     ...importance,
     ...(factors && { factors }),
     moments: leased.moments && { digest: leased.moments, span: leased.gramSpan },
+    ...(leased.means && { means: { digest: leased.means, values: new Float32Array(0) } }),
     ...(leased.headGram && { headGram: leased.headGram }),
   };
 }
@@ -231,7 +233,7 @@ function factorsOf({ columnFactors, rowFactors }: LeasedTask): ChannelFactors | 
 
 function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Extent[] {
   const inputs = [...sourceFields(tensor, leased.pieces), ...factorFields(factorsOf(leased))];
-  const { moments, gramSpan, headGram, headRows } = leased;
+  const { moments, means, gramSpan, headGram, headRows } = leased;
   const { columns, rowsPerSlice, slices } = tensorRows(leased.shape, headRows);
   const element = sourceType(tensor);
   demand((gramSpan ?? 0) % SPAN_STEP === 0, 'a span that cuts through blocks');
@@ -239,6 +241,7 @@ function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Ext
     !moments || squareBytes(columns, gramSpan) <= GRAM_BYTES_MAX,
     'too many bytes of Gram matrices',
   );
+  demand(!means || (leased.importance !== undefined && !moments), 'means that make no Gram matrix');
   if (headGram !== undefined) {
     const isMatrix = slices === 1 && rowsPerSlice <= CHANNELS_MAX;
     demand(isMatrix && rowsPerSlice % headGram.width === 0, 'heads that do not fit the rows');
@@ -247,7 +250,7 @@ function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Ext
     const { isRefined, keepsGrid } = extent;
     const type = blockTypeOf(extent.type);
     demand(
-      !isRefined || (moments !== undefined && isRefinable(type)),
+      !isRefined || ((moments ?? means) !== undefined && isRefinable(type)),
       'blocks that cannot be refined',
     );
     demand(!keepsGrid || type === GRID_TYPE, 'blocks that cannot keep a grid');
@@ -260,7 +263,7 @@ function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Ext
       inputs,
       headRows,
       ...(isWeighted ? { importance: leased.importance } : {}),
-      moments: isRefined ? moments : undefined,
+      ...(isRefined && { moments, means }),
       headGram,
       keepsGrid,
     });

@@ -29,6 +29,7 @@ import {
   REFINED,
 } from '../importance/gram.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
+import { MEANS_SPAN } from '../importance/means.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
@@ -93,7 +94,9 @@ export interface Task {
   readonly factors?: ChannelFactors;
   /** Only where an extent is refined. They are large: whoever runs the task gets their values. */
   readonly moments?: InputGram & { readonly values?: Uint8Array };
-  /** The same for queries and keys that are rounded by heads. */
+  /** In their place, the mean of each column's input. */
+  readonly means?: Digested | undefined;
+  /** Gram matrices of the queries and keys that are rounded by heads. */
   readonly headGram?: HeadGram & { readonly values?: Uint8Array };
   readonly extents: TaskExtents<Extent>;
   /** Source and result bytes that are in memory while the task runs. */
@@ -258,7 +261,8 @@ function drafting(
   const { outputs, sha256 } = request;
   const { columns } = tensorRows(tensor.shape, tensor.headRows);
   const factors = request.sketch ? undefined : request.scaling?.of(matrix);
-  const slice = sliceOf(request.importance?.get(tensor.name), matrix);
+  const entry = request.importance?.get(tensor.name);
+  const [slice, meansSlice] = [sliceOf(entry, matrix), sliceOf(entry?.means, matrix)];
   const { digest, span, heads } =
     request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix) ?? {};
   // The weights do not change copied or rounded blocks, so they must not change their ids.
@@ -266,13 +270,13 @@ function drafting(
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
   // A sketch comes before the calibration, so its weights would show nothing.
   const measured = request.sketch ? undefined : slice?.weights;
-  const isMassive = digest && measured && hasMassiveInput(tensor.name, measured);
-  const mayRefine = digest !== undefined && !isMassive;
+  const hasGram = (digest ?? meansSlice) !== undefined;
+  const mayRefine = hasGram && !(measured && hasMassiveInput(tensor.name, measured));
   const { wanted, taken } = listBlocks(outputs, tensor, mayRefine);
-  const importance =
-    slice && wanted.some(weightsOf) ? { values: slice.weights, digest: slice.digest } : undefined;
-  const moments =
-    digest && wanted.some(({ isRefined }) => isRefined) ? { digest, span } : undefined;
+  const importance = slice && wanted.some(weightsOf) ? toDigested(slice) : undefined;
+  const refines = wanted.some(({ isRefined }) => isRefined);
+  const moments = refines && digest ? { digest, span } : undefined;
+  const means = refines && meansSlice ? toDigested(meansSlice) : undefined;
   const headGram = moments && heads;
   const isFaint = Boolean(importance && measured && hasFaintColumns(measured));
   return (group) => {
@@ -292,7 +296,7 @@ function drafting(
           inputs,
           headRows: tensor.headRows,
           importance: weightsOf(blocks),
-          moments: isRefined ? digest : undefined,
+          ...(isRefined && { moments: digest, means: means?.digest }),
           headGram,
           keepsGrid,
         });
@@ -318,9 +322,22 @@ function drafting(
       taken,
       isFaint,
       ...(factors && { factors }),
+      ...(means && { means }),
       ...(headGram && { headGram }),
     };
   };
+}
+
+function toDigested({ weights, digest }: NonNullable<ReturnType<typeof sliceOf>>): Digested {
+  return { values: weights, digest };
+}
+
+/** Undefined if the task's Gram matrices have the usual spans, or if it has none. */
+export function gramSpanOf({
+  moments,
+  means,
+}: Pick<Task, 'moments' | 'means'>): number | undefined {
+  return means ? MEANS_SPAN : moments?.span;
 }
 
 /** The distinct blocks that the outputs want of a tensor, and which output takes which. */

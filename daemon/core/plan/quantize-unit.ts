@@ -48,6 +48,8 @@ export function quantizeUnit(
     readonly importance?: Uint8Array;
     /** Digest of the Gram matrices, if the blocks are refined. */
     readonly moments?: Uint8Array;
+    /** Digest of the means, if they stand in for the Gram matrices. */
+    readonly means?: Uint8Array | undefined;
     readonly headGram?: HeadGram;
     readonly keepsGrid?: boolean;
   },
@@ -65,6 +67,7 @@ export function quantizeUnit(
     ...(unit.moments === undefined
       ? []
       : [REFINING.method, REFINING.version, unit.moments, 'refit-descent']),
+    ...(unit.means ? [REFINING.method, REFINING.version, 'means', unit.means] : []),
     ...(heads ? ['head-gram', heads.width, heads.digest] : []),
     ...(unit.keepsGrid ? ['keep-grid'] : []),
   ]);

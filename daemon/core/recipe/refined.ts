@@ -6,8 +6,10 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { recipeFile } from '../../../proto/formats/recipe-file.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { isRefinable } from '../importance/gram.ts';
+import { ESTIMATED_SUFFIX } from './ftypes.ts';
 import type { Recipe, RecipeOutput } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
 
@@ -76,10 +78,23 @@ export function checkRefined(
   const refined = outputs.filter((output) => output.refine);
   // What `--best` asks for depends on the model, and is checked once it is in the sizes.
   if (!refine && refined.length === 0 && !sizes?.some((size) => size.refine)) return;
-  if (imatrix !== undefined) throw new FaultError(faults.gramMissing, { file: imatrix.given });
+  const needsGram = refine || sizes?.some((size) => size.refine) || !refined.every(takesMeans);
+  if (imatrix !== undefined && needsGram)
+    throw new FaultError(faults.gramMissing, { file: imatrix.given });
   // The types of a mix are not known yet.
   if (isWhole && !best && sizes === undefined)
     checkRefinable(refined.length > 0 ? refined : outputs);
+}
+
+/** The other names promise measured Gram matrices. */
+function takesMeans({ name, scale }: RecipeOutput): boolean {
+  return name.endsWith(ESTIMATED_SUFFIX) && !scale;
+}
+
+/** Whether some output is refined with the means of the given imatrix. @param request complete */
+export function refinesWithMeans({ sizes, recipe }: QuantizeRequest): boolean {
+  const stated = recipe && 'plain' in recipe ? recipeFile.parse(recipe.plain).output : [];
+  return sizes?.some(({ estimated }) => estimated) || stated.some(({ refine }) => refine);
 }
 
 /** @throws FaultError nothingToRefine */

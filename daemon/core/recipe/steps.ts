@@ -1,7 +1,8 @@
 /**
  * The three steps that improve an output. docs/internals/refine.md describes them.
  *
- *   _MIX, _EST: search        _R: refine        -MR: search, refine        _MIXR: search, scale, refine
+ *   _MIX: search        _R: refine        -MR: search, refine        _MIXR: search, scale, refine
+ *   _EST: search with a table, and refine if the imatrix has the inputs' means
  */
 
 export interface Steps {

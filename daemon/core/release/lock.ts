@@ -97,10 +97,13 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
 function contractsOf(facts: LockFacts): PureLock['contracts'] {
   const { selfTests, model, outputs, sha256 } = facts;
   const made = outputs.flatMap(({ tensors }) => tensors.map(([, type]) => type));
+  const isRefined =
+    facts.moments !== undefined ||
+    !!facts.options.recipe?.plain.output.some(({ refine }) => refine);
   const types = digestsOf(selfTests.types, [
     ...model.tensors.map(sourceType),
     ...made,
-    ...(facts.moments ? [REFINED] : []),
+    ...(isRefined ? [REFINED] : []),
     ...(hasImprovedOutputs(facts.options) ? [SCALED] : []),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
@@ -110,7 +113,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     quantizers: over(types),
     types,
     ...(facts.base && { merging: MERGE_VERSION }),
-    refining: facts.moments && REFINING,
+    refining: isRefined ? REFINING : undefined,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };
 }

@@ -4,10 +4,12 @@
  *   Outputs + model + calibration ──▶ resolveRun ──▶ RunSpec
  */
 
+import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest, MixSize } from '../../../proto/requests/requests.ts';
-import type { Importance } from '../importance/importance.ts';
+import { hasMeans, type Importance } from '../importance/importance.ts';
 import { UNSCALED_SUFFIX } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
+import { recipeFileFaults } from '../recipe/recipe-file-faults.ts';
 import { plainTwin } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { IMPROVED_SCORE, PLAIN_SCORE, type ScoreSettings } from '../score/score-settings.ts';
@@ -65,6 +67,7 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const isScored = destination.isRelease || quantize?.best === true;
   const scoring = outputs.isImproved ? IMPROVED_SCORE : PLAIN_SCORE;
   const expected = yield* expectOutputs(outputs, source, importance);
+  if (quantize?.imatrix && importance) checkMeans(expected, importance, quantize.imatrix.given);
   const passes = quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {};
   // Other runs try to score any model, and then say why they cannot.
   const isUnscorable = expected.search !== undefined && !passes.search && !passes.score;
@@ -93,6 +96,15 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
     plainTypes: new Map(scoreChunks === undefined ? [] : compared),
     keepsOutputsRemote: quantize?.assembly === 'left',
   };
+}
+
+/** The recipe of an estimated mix may come with another imatrix than its search had. */
+function checkMeans({ named }: ExpectedOutputs, importance: Importance, file: string): void {
+  if (hasMeans(importance) || !named.some(({ isRefined }) => isRefined)) return;
+  const why = 'it has no sums with signs (in_sum) either';
+  const hint =
+    'make the imatrix with a newer llama-imatrix, or remove "refine = true" from the recipe';
+  throw new FaultError(recipeFileFaults.gramMissing, { file, why, hint });
 }
 
 function plainTypesOf({ search, mixes }: ExpectedOutputs): Map<string, RecipeOutput> {

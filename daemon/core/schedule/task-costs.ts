@@ -8,7 +8,7 @@
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { squareBytes } from '../importance/gram.ts';
-import type { Extent, Task } from '../plan/plan.ts';
+import { type Extent, gramSpanOf, type Task } from '../plan/plan.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 export type PeerId = string;
@@ -77,10 +77,11 @@ export function weightWork(
   );
 }
 
-export function taskWork({ group, columns, extents, importance, moments }: Task): number {
+export function taskWork(task: Task): number {
+  const { group, columns, extents, importance } = task;
   let work = 0;
   for (const extent of extents)
-    work += weightWork(extent, columns, importance !== undefined, moments?.span);
+    work += weightWork(extent, columns, importance !== undefined, gramSpanOf(task));
   return TASK_WORK + FILE_WORK * group.sourceBytes + work * group.rows * columns;
 }
 

@@ -20,12 +20,17 @@ import {
   TIED,
   type WeightedTensor,
 } from '../../core/importance/fit-tensors.ts';
-import type { Importance, TensorImportance } from '../../core/importance/importance.ts';
+import type {
+  ColumnNumbers,
+  Importance,
+  TensorImportance,
+} from '../../core/importance/importance.ts';
 import {
   baseNameOf,
   type ImportanceMatrix,
   type MatrixEntry,
 } from '../../core/importance/importance-matrix.ts';
+import { meansOf } from '../../core/importance/means.ts';
 import { estimatePeak } from '../../core/importance/overflow.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import type { Kernels, PageOut } from '../../ports/index.ts';
@@ -38,6 +43,8 @@ interface ImportanceRequest {
   /** The path as the user typed it. */
   readonly given: string;
   readonly filters: EntryFilters;
+  /** Whether to read the means too, which doubles the memory. */
+  readonly readsMeans?: boolean;
 }
 
 export interface ImportancePorts {
@@ -53,7 +60,7 @@ export interface ImportancePorts {
  * @throws FaultError QD-43xx, and QD-31xx for a damaged GGUF
  */
 export async function openImatrix(
-  { path, given, filters }: ImportanceRequest,
+  { path, given, filters, readsMeans }: ImportanceRequest,
   tensors: readonly WeightedTensor[],
   ports: ImportancePorts,
 ): Promise<Importance> {
@@ -65,6 +72,7 @@ export async function openImatrix(
       datasets,
       chunks,
       sums: (entry: ImportanceEntry) => numbers(entry.sums),
+      signed: ({ signed }: ImportanceEntry) => (readsMeans && signed ? numbers(signed) : undefined),
       divisor,
     };
     return await importanceFrom(
@@ -106,6 +114,7 @@ interface MatrixSource<E extends { readonly name: string }> {
   readonly datasets: readonly string[];
   readonly chunks: number;
   sums(entry: E): Promise<Float32Array>;
+  signed?(entry: E): Promise<Float32Array> | undefined;
   divisor(entry: E): Promise<Float32Array | number>;
 }
 
@@ -113,7 +122,7 @@ async function importanceFrom<E extends { readonly name: string }>(
   source: MatrixSource<E>,
   { file, given, filters }: MatrixRequest,
   tensors: readonly WeightedTensor[],
-  { kernels, pageOut }: Pick<ImportancePorts, 'kernels' | 'pageOut'>,
+  ports: Pick<ImportancePorts, 'kernels' | 'pageOut'>,
 ): Promise<Importance> {
   const entries = chooseEntries(servedBy(source.entries, tensors), filters);
   const fit = new TensorFit(given, tensors);
@@ -132,12 +141,21 @@ async function importanceFrom<E extends { readonly name: string }>(
       known?.digests.length === slices
         ? known
         : {
-            weights: (await pageOut?.(weights)) ?? weights,
-            digests: await digestsOf(weights, slices, kernels),
+            ...(await keep(weights, slices, ports)),
             peak: estimatePeak(weights, slices, counts, source.chunks),
           };
     digested.set(weights, kept);
-    fitted.set(tensor, { ...kept, tokensMin });
+    const signed = await source.signed?.(entry);
+    // An entry that lists the runs of a matrix one by one has more numbers than the tensor has weights.
+    const means =
+      counts && signed?.length === weights.length
+        ? await keep(
+            meansOf({ file: given, tensor: name, sums: signed, counts, weights }),
+            slices,
+            ports,
+          )
+        : undefined;
+    fitted.set(tensor, { ...kept, tokensMin, ...(means && { means }) });
   }
   const tied = fitted.get(TIED);
   fitted.delete(TIED);
@@ -150,6 +168,17 @@ async function importanceFrom<E extends { readonly name: string }>(
     tensors: fitted,
     tied,
     ...fit.findings(),
+  };
+}
+
+async function keep(
+  numbers: Float32Array,
+  slices: number,
+  { kernels, pageOut }: Pick<ImportancePorts, 'kernels' | 'pageOut'>,
+): Promise<ColumnNumbers> {
+  return {
+    weights: (await pageOut?.(numbers)) ?? numbers,
+    digests: await digestsOf(numbers, slices, kernels),
   };
 }
 

@@ -13,7 +13,7 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { type GramSpan, REFINING, splitGram, squareBytes } from '../../core/importance/gram.ts';
+import { type GramSpan, REFINING, splitGram } from '../../core/importance/gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
 import { type VisitedLayers, visitsOf } from '../../core/models/forward/visits.ts';
@@ -22,6 +22,7 @@ import { mapConcurrently } from '../../util/concurrently.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
+import { finishSpans, spansBytes } from '../shared/finish-spans.ts';
 import { GramCache } from '../shared/gram-cache.ts';
 import { every } from '../shared/interval.ts';
 import { LostGram } from '../shared/provenance.ts';
@@ -148,11 +149,10 @@ export async function writeGram(
   const written = new Set<string>();
   const write = async (spans: readonly GramSpan[]): Promise<string | null> => {
     if (spans.length === 0) return null;
-    const size = spans.reduce((sum, { width }) => sum + squareBytes(width, width), 0);
-    const release = await memory.take(size);
+    const release = await memory.take(spansBytes(spans));
     try {
       signal.throwIfAborted();
-      const squares = await finishSpans(spans, new Uint8Array(size), kernels);
+      const squares = await finishSpans(spans, kernels);
       const digest = hex(await kernels.sha256(squares));
       // Equal matrices would collide in one temporary file.
       if (written.has(digest)) return digest;
@@ -169,21 +169,6 @@ export async function writeGram(
     ...entry,
     digests: digests.splice(0, matrices.length),
   }));
-}
-
-async function finishSpans(
-  spans: readonly GramSpan[],
-  squares: Uint8Array,
-  kernels: GramPorts['kernels'],
-): Promise<Uint8Array> {
-  let end = 0;
-  const jobs = spans.map((span) => {
-    const start = end;
-    end += squareBytes(span.width, span.width);
-    return kernels.finishGram({ ...span, square: squares.subarray(start, end) });
-  });
-  await Promise.all(jobs);
-  return squares;
 }
 
 export async function findGram(id: string, ports: GramPorts): Promise<GramStore | undefined> {

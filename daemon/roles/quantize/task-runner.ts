@@ -10,6 +10,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { firstBadBlock } from '../../core/gguf/block-scales.ts';
 import { type BlockTypeName, blockTypes } from '../../core/gguf/block-types.ts';
 import { scaledJob } from '../../core/importance/channel-scales.ts';
+import { estimateGram } from '../../core/importance/means.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import {
   factorRow,
@@ -20,9 +21,10 @@ import {
 } from '../../core/models/row-groups.ts';
 import { formOf } from '../../core/models/stored-form.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
-import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
+import { type Extent, gramSpanOf, type Plan, type Task } from '../../core/plan/plan.ts';
 import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports/index.ts';
 import { numberFaults } from '../shared/faults.ts';
+import { finishSpans } from '../shared/finish-spans.ts';
 import type { Offer } from '../shared/offers.ts';
 
 type Rows = Pick<Task, 'tensor' | 'group' | 'columns'>;
@@ -240,8 +242,8 @@ export class TaskRunner {
       headRows: task.tensor.headRows,
       importance: task.importance?.values,
       ...(task.factors && scaledJob(task.factors, task, task.importance?.values)),
-      moments: task.moments?.values,
-      gramSpan: task.moments?.span,
+      moments: await this.#gramOf(task, targets),
+      gramSpan: gramSpanOf(task),
       headGram: headGramOf(task),
       mayUseGpu: true,
       targets: targets.map(({ extent: { type, isRefined, keepsGrid }, into }) => {
@@ -255,6 +257,15 @@ export class TaskRunner {
       digest: result.digests[position] ?? new Uint8Array(0),
       sum: result.sums?.[position],
     }));
+  }
+
+  async #gramOf(
+    { moments, means, importance }: Task,
+    targets: readonly Target[],
+  ): Promise<Uint8Array | undefined> {
+    if (means === undefined || importance === undefined) return moments?.values;
+    if (!targets.some(({ extent }) => extent.isRefined)) return undefined;
+    return await finishSpans(estimateGram(means.values, importance.values), this.#kernels);
   }
 
   async #read(

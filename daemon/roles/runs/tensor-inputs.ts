@@ -71,7 +71,10 @@ export async function digestInputs(
         canonicalJson([output.isRefined === true, output.isScaled === true, weighted]),
         ...fields,
       ]);
-    const values = weighted.flatMap((name) => importance?.tensors.get(name)?.digests ?? []);
+    const values = weighted.flatMap((name) => {
+      const { digests = [], means } = importance?.tensors.get(name) ?? {};
+      return output.isRefined && means ? [...digests, ...means.digests] : digests;
+    });
     return {
       ...modelWeights,
       calibration: calibration && digest([calibration]),

@@ -12,6 +12,7 @@ import { type Importance, NO_IMPORTANCE } from '../../core/importance/importance
 import { headFile, isCompanion } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
+import { refinesWithMeans } from '../../core/recipe/refined.ts';
 import type { Finding } from '../../core/release/findings.ts';
 import type { RebuildPaths } from '../../core/release/rebuild.ts';
 import {
@@ -132,7 +133,7 @@ function requestedOptionsOf(lock: PureLock, folder: string): QuantizeRequest {
 }
 
 async function importanceOf(
-  { imatrix }: PureLock,
+  { imatrix, calibration }: PureLock,
   request: QuantizeRequest,
   tensors: Parameters<typeof openImatrix>[1],
   ports: ImportancePorts,
@@ -141,5 +142,9 @@ async function importanceOf(
   const filters = { include: request.includeWeights, exclude: request.excludeWeights };
   // The outputs contain the name that the matrix had when they were made.
   const splitPath = (): { file: string } => ({ file: imatrix.name });
-  return await openImatrix({ ...request.imatrix, filters }, tensors, { ...ports, splitPath });
+  const readsMeans = calibration === undefined && refinesWithMeans(request);
+  return await openImatrix({ ...request.imatrix, filters, readsMeans }, tensors, {
+    ...ports,
+    splitPath,
+  });
 }

@@ -32,7 +32,7 @@ interface SpotParts {
   /** By unit: what machines have signed. */
   readonly attested: Attested;
   readonly progress: Progress;
-  /** Without them refined extents are left out. */
+  /** Without them, the extents that were refined with them are left out. */
   readonly moments?: GramCache;
 }
 
@@ -79,7 +79,8 @@ export async function spotCheck(
 
 /** Row groups of outputs, chosen uniformly; a task for several outputs is made once. */
 function chooseSpots({ plan, tensors, moments }: SpotParts, count: number, seed: number): Spot[] {
-  const refined = plan.tasks.flatMap(({ extents }) => extents.filter((each) => each.isRefined));
+  const measured = plan.tasks.filter((task) => task.moments !== undefined);
+  const refined = measured.flatMap(({ extents }) => extents.filter((each) => each.isRefined));
   const leftOut = new Set(moments === undefined ? refined.map(({ unit }) => unit) : []);
   const all = plan.outputs.flatMap(({ file, extents }, output) =>
     extents.flatMap(({ task, unit }, extent) => {

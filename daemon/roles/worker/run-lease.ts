@@ -137,7 +137,7 @@ async function readAtHome(
   return (await kept.readChecked(key, into)) || (await readStored(ports, kept.run, piece, into));
 }
 
-/** Loads the task's importance, scale factors and Gram matrices. */
+/** Loads the task's importance, means, scale factors and Gram matrices. */
 async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContext): Promise<Task> {
   const load = async (count: number, digest: Uint8Array | undefined) => {
     if (digest === undefined) return undefined;
@@ -147,12 +147,13 @@ async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContex
     return { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
   };
   const importance = await load(task.columns, task.importance?.digest);
+  const means = await load(task.columns, task.means?.digest);
   const factors = task.factors && {
     columns: await load(task.columns, task.factors.columns?.digest),
     rows: await load(tensorRows(task.tensor.shape).rowsPerSlice, task.factors.rows?.digest),
   };
   run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
-  return await run.moments.fill({ ...task, importance, factors });
+  return await run.moments.fill({ ...task, importance, means, factors });
 }
 
 /** It is here already if this machine has measured the layer. */

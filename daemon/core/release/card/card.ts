@@ -129,7 +129,7 @@ function repositoryLink({ repository, commit }: CardFacts['lock']['source']): st
 
 /** Who chose the types and the blocks of which files. */
 function methodLines(
-  { options, contracts }: CardFacts['lock'],
+  { options, contracts, moments }: CardFacts['lock'],
   rows: readonly CardRow[],
 ): string[] {
   const outputs = options.recipe?.plain.output ?? [];
@@ -138,6 +138,8 @@ function methodLines(
     .filter(({ name, ftype }) => name === ftype && !stated.includes(name))
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
+  const isRefined = rows.some((row) => row.isRefined);
+  const hasOnlyMeans = moments === undefined && rows.some(isEstimated);
   const scaled = rows.filter(({ isScaled }) => isScaled).map(({ name }) => markdownText(name));
   return [
     plain.length > 0 &&
@@ -146,7 +148,11 @@ function methodLines(
       '- In mixes, a search on calibration text chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
     rows.some(isEstimated) &&
       '- In `_EST` files, a fixed table and the importance matrix chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
-    rows.some(({ isRefined }) => isRefined) &&
+    isRefined &&
+      hasOnlyMeans &&
+      "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks with the means of the inputs, which the importance matrix has.",
+    isRefined &&
+      !hasOnlyMeans &&
       "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks, so that the output of each matrix changes least.",
     scaled.length > 0 &&
       `- ${scaled.join(', ')}: channels are scaled, which changes nothing that the model computes but lowers the rounding error. LoRA adapters of the original do not fit these files; control vectors and mmproj files do.`,

@@ -6,6 +6,7 @@ import type { QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
 import type { ImportanceMatrix } from '../../../core/importance/importance-matrix.ts';
 import { hideNames, matrixName } from '../../../core/importance/text-names.ts';
+import { refinesWithMeans } from '../../../core/recipe/refined.ts';
 import type { OutputsRequest } from '../../../core/run/outputs.ts';
 import type { DescribedSource } from '../../inputs/describe-source.ts';
 import type { OpenedCalibration } from '../../inputs/open-calibration.ts';
@@ -72,7 +73,7 @@ async function readImportance(
   described: DescribedSource,
   ports: RunPorts,
 ): Promise<Importance> {
-  const options = { ...file, filters: filtersOf(request) };
+  const options = { ...file, filters: filtersOf(request), readsMeans: refinesWithMeans(request) };
   const importance = await openImatrix(options, described.model.tensors, ports);
   // The tool whose header is being imitated writes the names.
   const isNamed = request.shareCalibration ?? request.compat !== undefined;

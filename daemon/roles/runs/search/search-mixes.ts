@@ -54,6 +54,9 @@ const DEFAULT_CHUNKS = 20;
 // More samples at a time would saturate the main thread, which the probes need between two layers.
 const THREADS_PER_SAMPLE = 16;
 
+const NO_MEANS =
+  'the imatrix lacks the means of the inputs (in_sum), so the blocks are not refined; a GGUF imatrix from llama.cpp 1.2 has them';
+
 type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
 
 /**
@@ -135,7 +138,10 @@ async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
 function reportTargets({ report }: SearchInputs, found: MixTargets): MixTargets {
   const { mixing } = found;
   const targets = found.targets.map((target) => avoidOverflow(target, mixing.importance));
-  for (const text of new Set(targets.flatMap(({ notices }) => notices)))
+  const unrefined = targets.some(({ isEstimated, refine }) => isEstimated && !refine)
+    ? [NO_MEANS]
+    : [];
+  for (const text of new Set([...targets.flatMap(({ notices }) => notices), ...unrefined]))
     report({ type: 'notice', text });
   return { mixing, targets };
 }
