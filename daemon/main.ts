@@ -258,7 +258,7 @@ async function begin(
     socket: path,
     end: () => end(),
     leave: () => process.exit(0),
-    hasWork: () => service.runs.hasWork,
+    hasWork: () => service.runs.hasWork || page.hasWork,
   });
   const restart = (cause: RestartCause): boolean => {
     const exit = exitForRestart(settings, lifetime, cause);
@@ -288,6 +288,7 @@ async function begin(
   let isReplaced = false;
   const stop = once(async () => {
     lifetime.stop();
+    await page.pauseImports();
     await service.close(isReplaced);
     await page.close();
     overviews.close();
@@ -310,7 +311,10 @@ async function begin(
       throw error;
     });
   }
-  if (settings.resumes) await service.runs.resume();
+  if (settings.resumes) {
+    await service.runs.resume();
+    page.resumeImports();
+  }
   reportStart(service.status(), settings, log, notices);
 }
 

@@ -44,6 +44,8 @@ const FAILS_WITH_MTP = ['qwen35', 'qwen35moe', 'deepseek2'];
 const WITH_PARTS = '0.35.0';
 // Ollama reads headers with its own code, which reports a type that it lacks as an overflow of the tensor's size.
 const UNKNOWN_TYPES = ['Q2_0'];
+// A cancelled import ends even if Ollama hangs. The next one deletes what is left.
+const CLEAN_UP_MS_MAX = 5000;
 const MTP_HINT = 'make the file with --no-mtp, or upgrade to Ollama 0.30 or newer';
 const DISK_ERROR = /no space|not enough space|quota|iostream|permission denied|read-only/i;
 
@@ -218,9 +220,18 @@ async function createModel(
     return { loaded, chatFormat: chosen?.format ?? 'none' };
   } finally {
     // Also after Ctrl-C. If Ollama is gone, the error that says so is already on its way.
+    const cleaner = new OllamaApi(url, abortLater(context.signal, CLEAN_UP_MS_MAX));
     for (const temporary of Object.values(names))
-      await new OllamaApi(url).delete(temporary).catch(() => undefined);
+      await cleaner.delete(temporary).catch(() => undefined);
   }
+}
+
+function abortLater(signal: AbortSignal, delayMs: number): AbortSignal {
+  const later = new AbortController();
+  const start = (): void => void setTimeout(() => later.abort(), delayMs).unref();
+  if (signal.aborted) start();
+  else signal.addEventListener('abort', start, { once: true });
+  return later.signal;
 }
 
 /** @throws FaultError unless the model that has the name was made from these files */

@@ -2,8 +2,9 @@
 
 import type { PageResult } from '../../proto/page/answers.ts';
 import type { ListedRun } from '../../proto/reports/overview.ts';
-import { EarlierResult } from './results.tsx';
+import { focusImports, PROGRAMS } from './imports.tsx';
 import { RunRow } from './run.tsx';
+import { capitalize } from './shared/sentences.ts';
 
 interface AttentionProps {
   readonly failures: readonly ListedRun[];
@@ -22,9 +23,38 @@ export function Attention({ failures, results, onChange }: AttentionProps) {
           <RunRow key={line.run} line={line} onDismiss={onChange} />
         ))}
         {results.map((result) => (
-          <EarlierResult key={result.path} result={result} onChange={onChange} />
+          <FailedImport key={result.path} result={result} />
         ))}
       </ul>
     </section>
+  );
+}
+
+/** Only points to the result, whose row stays where the user has pressed its button. */
+function FailedImport({ result }: { result: PageResult }) {
+  const { file, lastImport } = result;
+  if (lastImport?.fault === undefined) return null;
+  return (
+    <li>
+      <div class="head">
+        <div>
+          <h3>
+            {file} <span>{`· import into ${PROGRAMS[lastImport.request.program]}`}</span>
+          </h3>
+          <p class="quiet">
+            <span class="state failed">failed</span> {capitalize(lastImport.fault.what)}
+          </p>
+        </div>
+        <div class="buttons actions">
+          <button
+            type="button"
+            aria-label={`Show the import of ${file}`}
+            onClick={() => focusImports(result)}
+          >
+            Show
+          </button>
+        </div>
+      </div>
+    </li>
   );
 }

@@ -1,6 +1,6 @@
 /** Adds a result to Ollama or LM Studio. The daemon does the import, so any page shows how it goes. */
 
-import { useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { findOllamaNameProblem, typeTag } from '../../proto/file-names.ts';
 import type { PageResult, ResultImport } from '../../proto/page/answers.ts';
 import { commandLine, importCommand } from '../../proto/page/commands.ts';
@@ -13,7 +13,16 @@ import { hasRemedy } from './shared/remedies.tsx';
 import { post } from './shared/requests.tsx';
 import type { Failure } from './shared/sentences.ts';
 
-const PROGRAMS = { ollama: 'Ollama', 'lm-studio': 'LM Studio' } as const;
+export const PROGRAMS = { ollama: 'Ollama', 'lm-studio': 'LM Studio' } as const;
+
+const idOf = ({ run, file }: PageResult): string => `import-${run}-${encodeURIComponent(file)}`;
+
+/** Moves the focus to the buttons that import a result, above its last import. */
+export function focusImports(result: PageResult): void {
+  const buttons = document.getElementById(idOf(result));
+  buttons?.querySelector('button')?.focus({ preventScroll: true });
+  buttons?.scrollIntoView({ block: 'center' });
+}
 
 interface ImportsProps {
   readonly result: PageResult;
@@ -24,7 +33,6 @@ interface ImportsProps {
 export function Imports({ result, isMain, onChange }: ImportsProps) {
   const { run, file, path, usage, lastImport } = result;
   const [refusal, setRefusal] = useState<Failure>();
-  const buttons = useRef<HTMLDivElement>(null);
   const isBusy = lastImport?.state === 'running';
   const start = async (request: PageImport): Promise<void> => {
     if (isBusy) return;
@@ -34,8 +42,13 @@ export function Imports({ result, isMain, onChange }: ImportsProps) {
   const toOllama = (name: string): PageImport => ({ run, file, program: 'ollama', name });
   const rename = (name: string): void => {
     // The field is about to disappear.
-    buttons.current?.querySelector('button')?.focus();
+    focusImports(result);
     void start(toOllama(name));
+  };
+  const afterAction = (): void => {
+    // Its button is about to disappear.
+    focusImports(result);
+    onChange();
   };
   const lastName = lastImport?.request.program === 'ollama' ? lastImport.request.name : undefined;
   const requests: PageImport[] = [
@@ -45,7 +58,7 @@ export function Imports({ result, isMain, onChange }: ImportsProps) {
   const fault = refusal ?? lastImport?.fault;
   return (
     <>
-      <div ref={buttons} class="buttons">
+      <div id={idOf(result)} class="buttons">
         {requests.map((request) => (
           <button
             key={request.program}
@@ -59,6 +72,16 @@ export function Imports({ result, isMain, onChange }: ImportsProps) {
             Add to {PROGRAMS[request.program]}
           </button>
         ))}
+        {isBusy && (
+          <Action
+            path="cancel-import"
+            body={{ run, file }}
+            label={`Cancel the import of ${file}`}
+            onAnswer={afterAction}
+          >
+            Cancel
+          </Action>
+        )}
       </div>
       <div class="import" role="status">
         {lastImport && !fault && <ImportStatus status={lastImport} path={path} />}
@@ -70,7 +93,7 @@ export function Imports({ result, isMain, onChange }: ImportsProps) {
           )}
           {!refusal && (
             <div class="buttons">
-              <Action path="dismiss" body={{ run, file }} onAnswer={onChange}>
+              <Action path="dismiss" body={{ run, file }} onAnswer={afterAction}>
                 Dismiss
               </Action>
             </div>
@@ -117,8 +140,9 @@ function NameField({ suggestion, onName }: { suggestion: string; onName: (name: 
 }
 
 function ImportStatus({ status, path }: { status: ResultImport; path: string }) {
-  const { request, imported, progress, notices } = status;
+  const { request, state, imported, progress, notices } = status;
   const program = PROGRAMS[request.program];
+  if (state === 'cancelled') return <p class="caveat">The import into {program} was cancelled.</p>;
   return (
     <div class={imported ? 'outcome good' : 'outcome'}>
       {imported ? (

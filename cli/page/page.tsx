@@ -124,7 +124,6 @@ function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
   const earlier = results.filter((result) => !latest.includes(result));
   const hasFailed = ({ lastImport, usage }: PageResult): boolean =>
     lastImport?.state === 'failed' && usage !== undefined;
-  const listed = earlier.filter((result) => !hasFailed(result));
   const others = runs.filter(
     (line) => line !== own && !needsAttention(line) && !results.some((one) => one.run === line.run),
   );
@@ -147,7 +146,7 @@ function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
       {!run && role === 'member' && from === undefined && <NoCoordinator />}
       <RunList title="Queue" runs={queue.toReversed()} />
       <NewFile {...{ overview, setup, onSetupChange, onStarted }} />
-      {listed.length > 0 && <EarlierResults results={listed} onChange={onChange} />}
+      {earlier.length > 0 && <EarlierResults results={earlier} onChange={onChange} />}
       <div class="columns">
         <Machines overview={overview} lan={lan} />
         {run && run.outputs.length + run.tensors.length > 0 && (

@@ -96,7 +96,7 @@ export function EarlierResults({ results, onChange }: EarlierResultsProps) {
   );
 }
 
-export function EarlierResult({ result, onChange }: ResultProps) {
+function EarlierResult({ result, onChange }: ResultProps) {
   const { file, state, ended, score, gain, usage } = result;
   const facts = [
     sizeText(result),

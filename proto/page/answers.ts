@@ -1,9 +1,9 @@
 /** What the dashboard's server answers, beside the overview and the JSON of commands. */
 
-import type { FaultMessage } from '../fault.ts';
+import type { ImportRecord } from '../formats/import-records.ts';
 import type { Computer } from '../reports/computer.ts';
 import type { ListedRun } from '../reports/overview.ts';
-import type { PageImport, PageMemory } from './requests.ts';
+import type { PageMemory } from './requests.ts';
 
 export interface PageSetup {
   readonly computer: Computer;
@@ -83,14 +83,8 @@ export interface PageResult extends RunResult {
   readonly lastImport?: ResultImport | undefined;
 }
 
-export interface ResultImport {
-  readonly request: PageImport;
-  readonly state: 'running' | 'done' | 'failed';
-  readonly progress?: { readonly bytesDone: number; readonly bytesTotal: number };
-  readonly notices: readonly string[];
-  /** `changed` is false if the same model was there already. */
-  readonly imported?: { readonly name: string; readonly changed: boolean };
-  readonly fault?: FaultMessage;
+export interface ResultImport extends Omit<ImportRecord, 'variables'> {
+  readonly progress?: { readonly bytesDone: number; readonly bytesTotal: number } | undefined;
 }
 
 export interface ResultUsage {

@@ -54,6 +54,8 @@ export const pageImport = z.discriminatedUnion('program', [
   z.strictObject({ run, file: text, program: z.literal('lm-studio') }),
 ]);
 
+export const pageCancelImport = z.strictObject({ run, file: text });
+
 /** A failed run, or with `file` the failed import of one of its results. */
 export const pageDismissal = z.strictObject({ run, file: text.optional() });
 

@@ -27,6 +27,7 @@ const EXIT_MS_MAX = 10_000;
 const HOME = /^(?:~|"?\$HOME"?|\$\{HOME\}|%USERPROFILE%|\$env:USERPROFILE)(?=[/\\]|$)/i;
 // A stray quote, a variable, another user's home, or an address.
 const NOT_A_PATH = /^["'$%~]|^\w{2,}:\/\/|^$/;
+const IMPORT_VARIABLES = /^(OLLAMA_HOST|WSL_\w+)$/;
 
 export class PageCommands {
   readonly #script: string;
@@ -57,6 +58,12 @@ export class PageCommands {
     };
   }
 
+  /** The variables by which an import finds Ollama and LM Studio. */
+  get importVariables(): Record<string, string> {
+    const entries = Object.entries({ OLLAMA_HOST: '', ...this.#variables() });
+    return Object.fromEntries(entries.filter(([name]) => IMPORT_VARIABLES.test(name)));
+  }
+
   /** An absolute path for one that the user has typed or pasted. */
   resolvePath(text: string): string {
     return system.toPortablePath(resolve(this.#directory(), expandPath(text)));
@@ -79,14 +86,19 @@ export class PageCommands {
 
   /**
    * The JSON lines of a command. It is ended when `signal` aborts.
+   * @param variables replace those of the last `quantd dashboard`
    * @throws FaultError if too many are running, or if it fails without printing a line
    */
-  async *run(args: readonly string[], signal: AbortSignal): AsyncGenerator<string> {
+  async *run(
+    args: readonly string[],
+    signal: AbortSignal,
+    variables: NodeJS.ProcessEnv = {},
+  ): AsyncGenerator<string> {
     if (signal.aborted) return;
     if (this.#children.size >= CHILDREN_MAX) throw new FaultError(apiFaults.pageBusy);
     const child = spawn(process.execPath, [this.#script, ...args], {
       cwd: this.#directory(),
-      env: { ...this.#variables(), [KEEP_DAEMON_VARIABLE]: '1' },
+      env: { ...this.#variables(), ...variables, [KEEP_DAEMON_VARIABLE]: '1' },
       stdio: ['ignore', 'pipe', 'pipe'],
       windowsHide: true,
     });

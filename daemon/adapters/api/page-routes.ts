@@ -8,6 +8,7 @@
 
 import { homedir, networkInterfaces } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { type Context, Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { stream } from 'hono/streaming';
@@ -28,7 +29,9 @@ import {
 } from '../../../proto/page/commands.ts';
 import {
   type PageChoice,
+  type PageImport,
   type PageJob,
+  pageCancelImport,
   pageChoice,
   pageClean,
   pageDismissal,
@@ -48,7 +51,7 @@ import { chooseMulticastAddress } from '../system/lan-interfaces.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';
 import { listFolder } from './list-folder.ts';
 import type { PageCommands } from './page-commands.ts';
-import { PageImports } from './page-imports.ts';
+import type { PageImports } from './page-imports.ts';
 import { PageSettings } from './page-settings.ts';
 
 /** Sends a request to the local API. */
@@ -57,6 +60,7 @@ export type Ask = (path: string, init?: RequestInit) => Response | Promise<Respo
 export interface PageParts {
   readonly ask: Ask;
   readonly commands: PageCommands;
+  readonly imports: PageImports;
   /** The files of the data directory. */
   readonly files: DurableFiles;
 }
@@ -68,6 +72,7 @@ const FOLDER_FILE = 'output-folder';
 const CLUSTER_FILE = 'cluster';
 /** The default output folder, relative to the user's home. */
 const DEFAULT_FOLDER = 'quantd-models';
+const CHECKING_POLL_MS = 1000;
 const INVITE = { uses: 1, ttlSeconds: 86_400, role: 'worker' };
 
 export function pageRoutes(parts: PageParts): Hono {
@@ -162,8 +167,21 @@ function addCommandRoutes(app: Hono, { commands, files }: PageParts): void {
   });
 }
 
-function addResultRoutes(app: Hono, { ask, commands }: PageParts, settings: PageSettings): void {
-  const imports = new PageImports(commands, () => void ask('/v1/overview'));
+/** Waits while the file is being hashed. @throws FaultError if it is not as its run has made it */
+export async function findIntactResult(
+  ask: Ask,
+  { run, file }: Pick<PageImport, 'run' | 'file'>,
+  signal: AbortSignal,
+): Promise<RunResult> {
+  for (; ; await delay(CHECKING_POLL_MS, undefined, { signal })) {
+    const results = await readJson<RunResult[]>(ask, '/v1/results');
+    const result = results.find((one) => one.run === run && one.file === file);
+    if (result?.state === 'intact') return result;
+    if (result?.state !== 'checking') throw new FaultError(apiFaults.noResult);
+  }
+}
+
+function addResultRoutes(app: Hono, { ask, imports }: PageParts, settings: PageSettings): void {
   const readResults = () => readJson<RunResult[]>(ask, '/v1/results');
   const readFailures = () => readJson<ListedRun[]>(ask, '/v1/failures');
   app.get('/results', async (context) => {
@@ -175,11 +193,11 @@ function addResultRoutes(app: Hono, { ask, commands }: PageParts, settings: Page
   });
   app.post('/import', async (context) => {
     const request = await parseBody(pageImport, context);
-    const result = (await readResults()).find(
-      ({ run, file }) => run === request.run && file === request.file,
-    );
-    if (result?.state !== 'intact') throw new FaultError(apiFaults.noResult);
-    imports.start(request, result.path);
+    await imports.start(request, await findIntactResult(ask, request, context.req.raw.signal));
+    return context.json({});
+  });
+  app.post('/cancel-import', async (context) => {
+    await imports.cancel(await parseBody(pageCancelImport, context));
     return context.json({});
   });
   app.get('/failures', async (context) => {
@@ -191,7 +209,7 @@ function addResultRoutes(app: Hono, { ask, commands }: PageParts, settings: Page
   });
   app.post('/dismiss', async (context) => {
     const { run, file } = await parseBody(pageDismissal, context);
-    if (file !== undefined) imports.dismiss({ run, file });
+    if (file !== undefined) await imports.dismiss({ run, file });
     else
       for (const line of await readFailures()) if (line.run === run) await settings.dismiss(line);
     return context.json({});

@@ -26,7 +26,8 @@ import { openDurableFiles } from '../disk/durable-files.ts';
 import { rm } from '../system/files.ts';
 import { apiFaults } from './api-faults.ts';
 import { PageCommands } from './page-commands.ts';
-import { type Ask, pageRoutes } from './page-routes.ts';
+import { PageImports } from './page-imports.ts';
+import { type Ask, findIntactResult, pageRoutes } from './page-routes.ts';
 
 /** By name; scripts/page.mjs makes them. */
 export type PageFiles = Readonly<Record<string, { readonly type: string; readonly text: string }>>;
@@ -56,6 +57,7 @@ export class PageServer {
   readonly #files: PageFiles;
   readonly #handedPath: string;
   readonly #commands: PageCommands;
+  readonly #imports: PageImports;
   readonly #actions: Hono;
   /** By port: a second one only if the user has named it. */
   readonly #servers = new Map<number, Server>();
@@ -73,11 +75,28 @@ export class PageServer {
     this.#files = files;
     this.#handedPath = join(dataDirectory, HANDED_PAGE_FILE);
     this.#commands = new PageCommands(cliScript, dataDirectory);
+    const stored = openDurableFiles(dataDirectory);
+    this.#imports = new PageImports(this.#commands, stored);
     this.#actions = pageRoutes({
       ask: (...asked) => this.#ask(...asked),
       commands: this.#commands,
-      files: openDurableFiles(dataDirectory),
+      imports: this.#imports,
+      files: stored,
     });
+  }
+
+  /** Whether an import is running, which keeps the daemon from exiting. */
+  get hasWork(): boolean {
+    return this.#imports.hasWork;
+  }
+
+  resumeImports(): void {
+    this.#imports.resume((name, signal) => findIntactResult(this.#ask, name, signal));
+  }
+
+  /** Leaves the running imports to the next daemon. They need the local API in order to stop. */
+  pauseImports(): Promise<void> {
+    return this.#imports.close();
   }
 
   /** From now on, the page's commands run as they would in the user's terminal. */
@@ -88,6 +107,7 @@ export class PageServer {
   /** Resumes serving a page that was open a moment ago. @param ask the local API */
   async begin(ask: Ask): Promise<void> {
     this.#ask = ask;
+    await this.#imports.load();
     try {
       const { mtimeMs } = await stat(this.#handedPath);
       const text = await readFile(this.#handedPath, 'utf8');
@@ -107,6 +127,7 @@ export class PageServer {
 
   /** @throws FaultError if the port is taken */
   async open(wanted: number | undefined): Promise<PageAddress> {
+    this.resumeImports();
     const known = [...this.#servers.keys()].find((port) => port === (wanted ?? port));
     const port = known ?? (await this.#listen(wanted ?? 0));
     const once = newToken();

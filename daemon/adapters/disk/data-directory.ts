@@ -44,6 +44,7 @@ const FILES = [
     'source-digests.json',
     'page',
     'page-settings',
+    'imports',
     'name',
     'guests',
     'agreed',
