@@ -65,7 +65,11 @@ function Page() {
           <img src="icon.svg" alt="" />
           quantd{overview && <span> on {overview.name}</span>}
         </h1>
-        {known?.from !== undefined && <p>Run and machines as {known.from} sees them</p>}
+        {known?.from !== undefined && (
+          <p>
+            {known.isOwnRun ? 'Machines' : 'Run and machines'} as {known.from} sees them
+          </p>
+        )}
       </header>
       <main>
         {isGone && <Lost />}
@@ -112,7 +116,8 @@ function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
   const { runs, from, role, trouble } = overview;
   const { results, failures, onChange } = useOutcomes(overview);
   const onStarted = useFocusOnRun(overview);
-  const last = from === undefined ? runs.find((line) => line.run === overview.run?.run) : undefined;
+  const isOwn = from === undefined || overview.isOwnRun;
+  const last = isOwn ? runs.find((line) => line.run === overview.run?.run) : undefined;
   const open = failures.filter(({ isDismissed }) => !isDismissed);
   const needsAttention = (line: ListedRun): boolean => open.some(({ run }) => run === line.run);
   // A failure that has been dismissed is only listed at the bottom.
@@ -124,8 +129,10 @@ function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
   const earlier = results.filter((result) => !latest.includes(result));
   const hasFailed = ({ lastImport, usage }: PageResult): boolean =>
     lastImport?.state === 'failed' && usage !== undefined;
+  const isShownAsResult = (line: ListedRun): boolean =>
+    line.state === 'done' && results.some((one) => one.run === line.run);
   const others = runs.filter(
-    (line) => line !== own && !needsAttention(line) && !results.some((one) => one.run === line.run),
+    (line) => line !== own && !needsAttention(line) && !isShownAsResult(line),
   );
   const queue = others.filter(({ state }) => state === 'waits');
   return (

@@ -46,7 +46,13 @@ export function LatestResult({ result, onChange }: ResultProps) {
               detail={[...remarks, `KL divergence ${score.kld.toPrecision(3)}`].join(' · ')}
             />
           ) : (
-            <Tile name="Quality" value="Not measured" detail="only a best file is scored" />
+            <Tile
+              name="Quality"
+              value="Not measured"
+              detail={
+                result.isCutShort ? 'the run ended before a score' : 'only a best file is scored'
+              }
+            />
           )}
           {gain && (
             <Tile

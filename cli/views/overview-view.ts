@@ -130,7 +130,7 @@ export function faultText({ code, what, why }: NonNullable<RunView['fault']>): s
   return `${code} ${what}${why === undefined ? '' : `: ${why}`}`;
 }
 
-export function renderOverview({ machines, run, from }: Overview): string[] {
+export function renderOverview({ machines, run, from, isOwnRun }: Overview): string[] {
   const rows = machines.map((one) => [
     `  ${one.name}`,
     stateLabel(one.state),
@@ -138,7 +138,7 @@ export function renderOverview({ machines, run, from }: Overview): string[] {
   ]);
   const lines = tableText(rows, []).flatMap((line, at) => machineLines(line, machines[at]));
   return [
-    ...(run === undefined ? [] : ['', ...runLines(run, from)]),
+    ...(run === undefined ? [] : ['', ...runLines(run, isOwnRun ? undefined : from)]),
     '',
     from === undefined ? 'machines' : `machines, as ${from} sees them`,
     ...lines,

@@ -137,6 +137,12 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     expect(JSON.stringify(await overviewOf(encoder))).not.toContain('secret');
     await look(page, 'failed');
 
+    // A worker's own run stays at its top, since the coordinator's is older.
+    await mustRunQuantd(['quantize', SOURCE, '--type', 'Q8_0', '--out', at('own')], encoder);
+    await far.page.locator('.run.done').getByText('read back and verified').waitFor();
+    await sees(far.page, /^Machines as nas sees them/);
+    await look(far.page, 'worker-result');
+
     far.page.once('dialog', (dialog) => void dialog.accept());
     await press(far.page, 'Finish this task and leave');
     expect(await encoder.ended).toBe(0);

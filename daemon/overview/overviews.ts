@@ -106,7 +106,9 @@ export class Overviews implements LocalOverviews {
   async overview(): Promise<Overview> {
     const far = await this.#askCoordinator();
     const runs = await this.#runs();
-    const { machines, run } = far?.shared ?? (await this.#own(runs));
+    const { machines, run: usual } = far?.shared ?? (await this.#own(runs));
+    const later = far && (await this.#findLaterRun(runs, usual));
+    const run = later ?? usual;
     const { name, fingerprint, state, visit, members, trouble } = this.#view();
     const role = visit === undefined ? state : 'guest';
     const records = runs.map(({ record }) => record);
@@ -114,6 +116,7 @@ export class Overviews implements LocalOverviews {
     const invites = role === 'coordinator' ? (this.#parts.cluster?.invites() ?? []) : [];
     return {
       ...{ name, fingerprint, role, from: far?.from, machines, run, trouble },
+      isOwnRun: later && true,
       mayInvite: role === 'coordinator' && isReached,
       invites: invites.filter(({ state }) => state === 'open'),
       runs: runs
@@ -180,6 +183,18 @@ export class Overviews implements LocalOverviews {
     if (asked === undefined || asked.isSelf || visit || this.#running()) return undefined;
     const shared = await this.#exchange?.ask(asked.peer);
     return shared && { from: asked.name, shared };
+  }
+
+  /** This machine's last run, if the coordinator has had none since. */
+  async #findLaterRun(
+    runs: readonly KnownRun[],
+    far: RunView | undefined,
+  ): Promise<RunView | undefined> {
+    if (far?.state === 'runs' || far?.state === 'waits') return undefined;
+    const later = runs.filter(
+      ({ record, line }) => takesWorkers(record) && line.since > (far?.since ?? ''),
+    );
+    return later.length === 0 ? undefined : (await this.#own(later)).run;
   }
 
   /** Without what is private to the coordinator: paths, notices, and runs that take no workers. */

@@ -7,7 +7,7 @@
 import { basename } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { suggestName, withoutPart } from '../../proto/file-names.ts';
-import type { RunRecord } from '../../proto/formats/run-record.ts';
+import { isOpen, type RunRecord } from '../../proto/formats/run-record.ts';
 import type { FileState, ResultUsage, RunResult } from '../../proto/page/answers.ts';
 import { withExpertCache } from '../../proto/reports/expert-cache.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
@@ -38,11 +38,14 @@ const RECORDS_MAX = 100;
 const WORST_FIRST: readonly FileState[] = ['missing', 'changed', 'checking'];
 const COMPANION = /^(mmproj|mtp)-/;
 
+/** A run changes only by being resumed, and then ends again. */
+const keyOf = ({ run, ended }: RunRecord): string => `${run} ${ended}`;
+
 export class Results {
   readonly #parts: ResultsParts;
   readonly #checks = new FileChecks();
-  /** The recorded results by run number. A finished run does not change. */
-  readonly #recorded = new Map<number, readonly Recorded[]>();
+  /** The recorded results by `keyOf` their run. */
+  readonly #recorded = new Map<string, readonly Recorded[]>();
 
   constructor(parts: ResultsParts) {
     this.#parts = parts;
@@ -56,10 +59,10 @@ export class Results {
   async list(): Promise<RunResult[]> {
     const records = await readLatestRecords(this.#parts.runsDirectory, RECORDS_MAX);
     const finished = records
-      .filter(({ state, request }) => state === 'done' && KINDS.includes(request.kind))
+      .filter(({ state, request }) => !isOpen({ state }) && KINDS.includes(request.kind))
       .sort((a, b) => (b.ended ?? '').localeCompare(a.ended ?? ''));
-    for (const run of this.#recorded.keys())
-      if (!finished.some((one) => one.run === run)) this.#recorded.delete(run);
+    const keys = new Set(finished.map(keyOf));
+    for (const key of this.#recorded.keys()) if (!keys.has(key)) this.#recorded.delete(key);
     const byPath = new Map<string, RunResult>();
     for (const record of finished) {
       for (const recorded of await this.#read(record)) {
@@ -71,12 +74,12 @@ export class Results {
   }
 
   async #read(record: RunRecord): Promise<readonly Recorded[]> {
-    const known = this.#recorded.get(record.run);
+    const known = this.#recorded.get(keyOf(record));
     if (known !== undefined) return known;
     const events = await readHistory(this.#parts.runsDirectory, record.run).catch(() => []);
     const recorded = summarize(record, events);
     // The events may be written a moment after the record.
-    if (events.length > 0) this.#recorded.set(record.run, recorded);
+    if (events.length > 0) this.#recorded.set(keyOf(record), recorded);
     return recorded;
   }
 
@@ -107,6 +110,10 @@ export class Results {
 function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded[] {
   const history = new RunState();
   for (const event of events) history.note(event);
+  // A run that was cancelled or has failed may lack only its score.
+  const isCutShort = record.state !== 'done';
+  if (isCutShort && history.outputs(undefined).some(({ state }) => state === 'unfinished'))
+    return [];
   const outputs = events
     .filter((event) => event.type === 'output')
     .filter(({ file, machine }) => !machine && !COMPANION.test(basename(file)));
@@ -119,6 +126,9 @@ function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded[] {
     const parts = written.filter((output) => isPartOf(path)(output.path));
     const file = basename(path);
     const own = advice?.path === path ? advice : undefined;
+    const ready = events
+      .filter((event) => event.type === 'ready')
+      .findLast((event) => isCutShort && event.path === path);
     const score = scores.findLast((event) => isPartOf(file)(basename(event.file)));
     const kld = (own?.kld ?? score?.all.kld)?.value;
     const result = {
@@ -130,11 +140,12 @@ function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded[] {
       parts: parts.length,
       ended: record.ended ?? record.asked,
       score: kld === undefined ? undefined : { kld, verdict: verdictOf(kld) },
+      isCutShort,
       gain: own && history.result?.gain,
     };
     const cache = own?.offload?.expertCache;
     const cacheCommand = own && cache && withExpertCache(own.run, cache);
-    return { result, parts, command: own?.run, cacheCommand };
+    return { result, parts, command: own?.run ?? ready?.run, cacheCommand };
   });
   return recorded.sort((a, b) => Number(b.command !== undefined) - Number(a.command !== undefined));
 }

@@ -87,7 +87,7 @@ export class Watches {
 
 export function viewRun(
   { progress, fault }: RunRecord,
-  { run, kind, source, state, why, seconds, stage, secondsLeft }: RunLine,
+  { run, kind, source, state, why, since, seconds, stage, secondsLeft }: RunLine,
   history: RunState,
 ): Omit<RunView, 'limit' | 'speeds'> {
   const { bytesDone = 0, bytesTotal: total = 0 } = state === 'done' ? {} : (progress ?? {});
@@ -95,6 +95,7 @@ export function viewRun(
   const isFailed = state === 'failed' && fault !== undefined;
   return {
     ...{ run, kind, model, state, seconds, stage, secondsLeft, tensors, coverage, notices },
+    since,
     result: history.result,
     why: isFailed ? null : why,
     left: Math.max(0, total - bytesDone),

@@ -54,7 +54,7 @@ export interface FolderListing extends FolderEntry {
 /** How a file on the disk compares with the one that its run has written. */
 export type FileState = 'intact' | 'checking' | 'changed' | 'missing';
 
-/** A model that a finished `quantize` or `release` has made. `GET /v1/results` lists them, the newest first. */
+/** A model that a `quantize` or `release` has made. `GET /v1/results` lists them, the newest first. */
 export interface RunResult {
   readonly run: number;
   readonly model: string;
@@ -69,6 +69,8 @@ export interface RunResult {
   readonly ended: string;
   /** Absent if the file was not scored. */
   readonly score?: { readonly kld: number; readonly verdict: string } | undefined;
+  /** Whether its run was cancelled or has failed after the file was finished. */
+  readonly isCutShort: boolean;
   /** The share of the plain type's error that it does not have; absent if they were not compared. */
   readonly gain?: { readonly plain: string; readonly share: number } | undefined;
   /** Present only while the file is intact. */

@@ -81,6 +81,8 @@ const runView = z.object({
   state: z.enum(['waits', 'runs', 'paused', 'stopped', 'done', 'failed', 'cut off']),
   /** What it waits for, or why it does not continue. */
   why: text.nullable(),
+  /** ISO 8601: when it reached this state. */
+  since: z.iso.datetime(),
   /** How long it has run. */
   seconds: amount,
   /** null before the first one, and between two. */
@@ -140,6 +142,8 @@ export interface Overview extends SharedOverview {
   readonly role: ClusterView['state'] | 'guest';
   /** The coordinator whose machines and run these are; absent if they are this machine's own. */
   readonly from?: string;
+  /** Set if, despite `from`, the run is this machine's own, because it has ended after the coordinator's last. */
+  readonly isOwnRun?: true | undefined;
   /** Whether this machine can invite others, and they can connect. */
   readonly mayInvite: boolean;
   /** Its invites that can still be used. */

@@ -22,9 +22,13 @@ export function stopping({ progress }: RunRecord): RunProgress {
   return { stage: 'stopping', bytesDone, bytesTotal };
 }
 
-/** The record of a run that continues, without the fault and the time of its last end. */
-export function continued({ fault, ended, machines, waitsFor, ...record }: RunRecord): RunRecord {
-  return { ...record, v: RECORD_VERSION, state: 'waits' };
+/** The record of a run that continues, without the fault and the dates of its last attempt, whose time still counts. */
+export function continued(last: RunRecord): RunRecord {
+  const { fault, began, ended, machines, waitsFor, ...record } = last;
+  const failedMs =
+    last.state === 'failed' && began && ended ? Date.parse(ended) - Date.parse(began) : 0;
+  const secondsBefore = record.secondsBefore + Math.max(0, failedMs / 1000);
+  return { ...record, v: RECORD_VERSION, state: 'waits', secondsBefore };
 }
 
 export function endedRecord(
