@@ -393,7 +393,7 @@ function recipesOf(ports: StartPorts): LocalRecipes {
     list: listRecipes,
     show: async (ftype) => showRecipe(ftype),
     from: (request) => recipeOfFile(request, ports, new AbortController().signal),
-    choose: (request) => choose(request, ports, new AbortController().signal),
+    choose: (request, notify, signal) => choose(request, ports, notify, signal),
     check: (request) => checkRecipe(request, ports, new AbortController().signal),
   };
 }

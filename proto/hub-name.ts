@@ -32,6 +32,7 @@ const FILE = /^[^/\\\p{Cc}]+(?:\/[^/\\\p{Cc}]+){0,7}\.(?:gguf|safetensors|dat|im
 const FOLDER = /^[^/\\\p{Cc}]+(?:\/[^/\\\p{Cc}]+){0,7}$/u;
 // A name such as v1.5 is a folder's.
 const EXTENSION = /\.[A-Za-z][A-Za-z0-9]{0,10}$/;
+const WEIGHTS = /\/(?:adapter_model|adapters|consolidated|model)(?:[-.][^/]+)?\.safetensors$/;
 
 const SITE =
   /^(?:hf:\/\/(?:models\/)?|(?:https?:\/\/)?(?:www\.)?(?:huggingface|hf)\.co\/|git@hf\.co:)/i;
@@ -41,6 +42,7 @@ const TAB = /^([^/]+\/[^/]+)\/(?:discussions|community|settings|colab|kaggle)(?:
 /** The commands that Hugging Face offers to copy, up to the model. */
 const COMMAND =
   /^(?:\w+=\S+\s+)*(?:git\s+clone|ollama\s+(?:run|pull)|(?:hf|huggingface-cli)\s+download|vllm\s+serve|docker\s+model\s+run|llama(?:-cli|-server|\s+\w+)\s+-hf)\s+(\S+)/;
+const HEADING = new RegExp(`^(${PART})\\s*/\\s*(${PART})$`);
 const QUOTED = /^(?:"(.+)"|'(.+)'|`(.+)`|“(.+)”|‘(.+)’|<(.+)>)$/;
 // As in hf://org/name@revision/file.gguf; of revisions only those below refs/ have slashes there.
 const INNER_REVISION = /^([^/@]+\/[^/@]+)@(refs\/[^/]+\/[^/]+|[^/]+)(\/.+)?$/;
@@ -67,8 +69,8 @@ export function nameOfAddress(text: string, mirror = ''): string | undefined {
 function nameOfPage(path: string): string {
   const [, repository, revision, file = ''] = PAGE.exec(path) ?? INNER_REVISION.exec(path) ?? [];
   if (repository === undefined) return TAB.exec(path)?.[1] ?? path;
-  // A file such as README.md or config.json stands for the model beside it.
-  const isBeside = EXTENSION.test(file) && !FILE.test(file.slice(1));
+  // A file such as README.md, config.json or model.safetensors stands for the model beside it.
+  const isBeside = EXTENSION.test(file) && (WEIGHTS.test(file) || !FILE.test(file.slice(1)));
   return `${repository}${isBeside ? file.replace(/\/[^/]*$/, '') : file}@${revision}`;
 }
 
@@ -78,11 +80,21 @@ export function unquote(text: string): string {
   return QUOTED.exec(trimmed)?.slice(1).find(Boolean) ?? trimmed;
 }
 
-/** The name or address in a text that was copied from the hub: in quotes, in a command, or with a slash or `.git` at its end. */
+/**
+ * The name or address in a text that was copied: in quotes, in a command, from the heading of a page, from the end
+ * of a sentence, or with a slash or `.git` at its end.
+ */
 export function unwrapPaste(text: string): string {
-  const bare = unquote(text);
-  const word = unquote(COMMAND.exec(bare)?.[1] ?? bare);
+  const bare = unquote(text).replace(HEADING, '$1/$2');
+  const word = withoutPunctuation(unquote(COMMAND.exec(bare)?.[1] ?? bare));
   return /^([\w-][\w.-]*\/[^/]+?)(?:\.git\/?|\/)$/.exec(word)?.[1] ?? word;
+}
+
+/** No name on a hub ends with a punctuation mark, but a path may. */
+function withoutPunctuation(word: string): string {
+  const bare = word.replace(/(?<=[\w/-])[.,;:!)]{1,3}$/, '');
+  const isName = /^https?:\/\//i.test(bare) || SITE.test(bare) || parseHubName(splitTag(bare).name);
+  return isName ? bare : word;
 }
 
 /** Takes the type out of `org/name:Q4_K_M`, by which llama.cpp and Ollama choose a file. */

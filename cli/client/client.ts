@@ -9,13 +9,15 @@ import { type IncomingMessage, request } from 'node:http';
 import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { RunEvent } from '../../proto/events/events.ts';
+import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage } from '../../proto/fault.ts';
 import { isTrial } from '../../proto/formats/run-record.ts';
+import type { ChoiceLine, CompleteChoice } from '../../proto/reports/choice.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { Status } from '../../proto/reports/status.ts';
+import type { ChooseRequest } from '../../proto/requests/recipe-requests.ts';
 import type { HubAccess, RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import { codeOf } from '../../proto/system-faults.ts';
 import { commandFaults } from '../faults.ts';
@@ -95,6 +97,22 @@ export class Client {
   /** Undefined if the path is a checkpoint. */
   async describeModel(file: string): Promise<GgufModelReport | undefined> {
     return (await this.ask('POST', '/v1/gguf-model', { file })) as GgufModelReport | undefined;
+  }
+
+  /** @param onNotice is told while the daemon waits for a hub */
+  async choose(
+    request: ChooseRequest,
+    onNotice: (notice: EventOf<'notice'>) => void = () => undefined,
+  ): Promise<CompleteChoice> {
+    const answer = await this.#send('POST', '/v1/recipes/choose', request);
+    if (answer.statusCode !== 200) throw await faultOf(answer);
+    for await (const text of linesOf(answer)) {
+      const line = JSON.parse(text) as ChoiceLine;
+      if (line.type === 'choice') return line.report;
+      if (line.type === 'fault') throw new ReportedFault(line.fault);
+      onNotice(line);
+    }
+    throw await this.#lostError();
   }
 
   /** The repositories that match `org/PATTERN` and have a lockfile. */

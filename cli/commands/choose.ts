@@ -51,18 +51,20 @@ export function addChooseCommand(program: Command): void {
     const { client } = await connect(options);
     const gpu = gpuOf(options);
     const computer = gpu ? undefined : ((await client.ask('GET', '/v1/computer')) as Computer);
-    const fitsBytes = options.fits ?? computer?.usableBytes;
+    const fitsBytes = options.fits ?? computer?.usableBytes ?? 0;
     const memory = gpu ?? { fitsBytes, context: options.fitsCtx };
     const request = {
       ...fields,
       ...memory,
       out: resolve(),
-      skipsTimes: options.times ? undefined : true,
+      skipsTimes: options.times ? undefined : (true as const),
       scoreChunks: scoreChunksOf(
         withScoringOptions(new Command()).parse([], { from: 'user' }).opts(),
       ),
     };
-    const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
+    const report = await client.choose(request, (notice) =>
+      options.json ? printJson(notice) : print([`note     ${notice.text}`]),
+    );
     const choice = withCommands(report, computer, {
       program: options.json ? 'quantd' : programName(),
       // A name that starts with a dash would be read as an option.

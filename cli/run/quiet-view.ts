@@ -72,7 +72,8 @@ export class QuietView implements View {
         break;
       case 'notice':
         if (!this.#notices.has(event.text)) this.#full.show(event);
-        this.#notices.add(event.text);
+        // The hub may stall more than once.
+        if (event.kind !== 'outage' && event.kind !== 'recovery') this.#notices.add(event.text);
         break;
       case 'moves':
         // The next daemon reports them again.

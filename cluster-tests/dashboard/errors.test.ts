@@ -122,8 +122,17 @@ describe.skipIf(requireOrSkip('errors in a browser', whyNoBrowser))('the page', 
     await enter(page, 'Model', 'git clone Https://huggingface.co/test-org/Tiny-GGUF.git');
     await page.getByRole('button', { name: `Use ${OPEN_MODEL}` }).waitFor();
     await look(page, 'ggufs');
+    await enter(page, 'Model', 'ollama run hf.co/test-org/Tiny-GGUF:Q4_0');
+    await sees(page, 'fewer than 8 bits');
+    await page.getByRole('button', { name: `Use ${OPEN_MODEL}` }).waitFor();
+    await look(page, 'few-bits');
+    // A file on the hub has to be copied before it can be run.
     await press(page, /^Use test-org\/Tiny-GGUF.*Q8_0/);
+    await press(page, 'Start');
+    await sees(page, 'read back and verified');
+    await enter(page, 'Model', join(ggufs, 'Tiny-Q8_0.gguf'));
     await sees(page, 'Your file already fits');
+    expect(await page.locator('.verdict code').innerText()).toContain(`-m ${ggufs}/Tiny-Q8_0.gguf`);
     expect(await page.getByRole('button', { name: /^Start/ }).count()).toBe(0);
     await look(page, 'fits-already');
 

@@ -103,7 +103,7 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
   test('choose says that a Q8_0 which fits needs no quantizing', async () => {
     const { stdout } = await mustRunQuantd(['choose', q8(), '--fits', '8GB'], { data: at('data') });
     expect(stdout).toContain('fits as it is');
-    expect(stdout).toContain('-m m-Q8_0.gguf');
+    expect(stdout).toContain(`-m ${q8()} `);
     expect(stdout).not.toContain('quantd quantize');
   });
 

@@ -15,7 +15,6 @@ import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { lockFile } from '../../proto/formats/lockfile.ts';
-import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import {
   connectQuantd,
   makeScratch,
@@ -127,11 +126,7 @@ test('recipe check accepts a built-in recipe, and reports errors in an edited on
 });
 
 test('choose names the best type that fits, and a command that makes a file of that size', async () => {
-  const ask = async (fitsBytes: number) =>
-    (await daemon.client.ask('POST', '/v1/recipes/choose', {
-      source: resolve(SOURCE),
-      fitsBytes,
-    })) as ChoiceReport;
+  const ask = (fitsBytes: number) => daemon.client.choose({ source: resolve(SOURCE), fitsBytes });
   const { best, types } = await ask(1);
   expect(best).toBeUndefined();
   const [first, second] = types;
@@ -154,7 +149,7 @@ test('a daemon is not idle while it waits for a slow hub', async () => {
   const hub = { url: `http://127.0.0.1:${(slow.address() as AddressInfo).port}` };
   const brief = await connectQuantd(at('brief'), ['--idle', '3']);
   try {
-    const asked = brief.client.ask('POST', '/v1/recipes/choose', {
+    const asked = brief.client.choose({
       source: 'hf:a/b',
       hub,
       fitsBytes: 1,

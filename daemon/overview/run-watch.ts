@@ -37,9 +37,8 @@ export class RunWatch implements Watch {
   /** Samples of the stage's progress over time; they get sparser as it continues. */
   #marks: { readonly seconds: number; readonly done: number }[] = [];
   #markSeconds = 1;
-  /** The notice that the hub is down, and one that it has asked for a delay before the first stage. */
+  /** The notice that the run waits for the hub. */
   #outage: string | undefined;
-  #delay: string | undefined;
   readonly history = new RunState();
 
   constructor(parts: WatchParts) {
@@ -104,18 +103,15 @@ export class RunWatch implements Watch {
 
   /** Why the run waits for the hub, while it does. */
   get outage(): string | undefined {
-    return this.#outage ?? this.#delay;
+    return this.#outage;
   }
 
   #noteWait(event: RunEvent): void {
     if (event.type !== 'notice') {
-      this.#delay = undefined;
       // A worker may have finished the download that this machine was waiting for.
       if (event.type === 'progress' && event.stage === 'verify') this.#outage = undefined;
     } else if (event.kind === 'outage') this.#outage = event.text;
     else if (event.kind === 'recovery') this.#outage = undefined;
-    else if (event.kind === 'waiting' && this.#progress === undefined && !this.snapshot)
-      this.#delay = event.text;
   }
 
   /** Called each second: the time left also changes while nothing gets done. */

@@ -41,9 +41,11 @@ export function sizedOptions(
   return { type, ...cardOptions(report, context), best: true };
 }
 
+/** @param isOnHub whether the source is there, so that even its own type takes a run, which copies it */
 export function listJobs(
   report: ChoiceReport,
   context: number | undefined,
+  isOnHub: boolean,
 ): CompleteChoice['jobs'] {
   const { types, reference, best, mix, recommended, recommendedMix } = report;
   // The mixes of these types were tried, and the model may have refused them.
@@ -51,7 +53,7 @@ export function listJobs(
     (type === recommended?.ftype && recommendedMix === undefined) ||
     (type === best?.ftype && mix === undefined);
   const jobs = types
-    .filter(({ ftype }) => ftype !== reference)
+    .filter(({ ftype }) => isOnHub || ftype !== reference)
     .map(({ ftype }) => {
       const quick = { ...quickOptions(report, ftype), ...cardOptions(report, context) };
       const hasMix = canImprove(report, ftype) && !isRefused(ftype);

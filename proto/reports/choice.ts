@@ -1,6 +1,8 @@
 /** The answer to `quantd choose`. docs/quantize.md explains it. */
 
+import type { EventOf } from '../events/events.ts';
 import type { MemorySplit, Offload } from '../events/score.ts';
+import type { FaultMessage } from '../fault.ts';
 
 export interface TypeChoice {
   readonly ftype: string;
@@ -71,6 +73,12 @@ export interface ChosenType extends TypeChoice, Timed {
   /** The llama.cpp command that runs its file. */
   readonly run: string;
 }
+
+/** The daemon answers with notices while it waits for a hub, and then with the report or a fault. */
+export type ChoiceLine =
+  | EventOf<'notice'>
+  | { readonly type: 'choice'; readonly report: CompleteChoice }
+  | { readonly type: 'fault'; readonly fault: FaultMessage };
 
 export interface GpuChoice {
   readonly vramBytes: number;

@@ -4,7 +4,7 @@
  *   POST /v1/recipes/check ──▶ RecipeReport
  *   POST /v1/recipes/show  ──▶ ShippedRecipe
  *   POST /v1/recipes/from  ──▶ ShippedRecipe
- *   POST /v1/recipes/choose ──▶ ChoiceReport (reports/choice.ts)
+ *   POST /v1/recipes/choose ──▶ a ChoiceLine on each line (reports/choice.ts)
  *   GET /v1/recipes        ──▶ RecipeListing[]
  */
 

@@ -118,7 +118,13 @@ export async function serveLocalApi(
     await runs.pause(numberIn(context));
     return context.body(null, 204);
   });
-  app.route('/v1/recipes', recipeRoutes(service.recipes));
+  app.route(
+    '/v1/recipes',
+    recipeRoutes(service.recipes, {
+      whileAnswering: (answer) => whileAnswering(answer, onRequest),
+      onFault: (request, fault) => logRefusal(request, fault, log),
+    }),
+  );
   const ofOthers = cleanRequest.parse({ forOthers: true });
   const free = async (): Promise<CleanReport['freed']> => {
     // Work outlives its link, and would write again what is freed.

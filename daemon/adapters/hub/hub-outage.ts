@@ -28,6 +28,11 @@ export class Outage {
     this.signal = signal;
   }
 
+  /** Whether it has told the user of a wait that is not over. */
+  get isWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
   /**
    * Whether waiting can help. It cannot if the hub answers, but wrongly or with a refusal.
    * @param hasStorageWorked a storage that has never worked is more likely blocked than down

@@ -17,10 +17,11 @@ import type { Bandwidth } from '../../ports/bandwidth.ts';
 import { bundledFetch } from './connection/bundled-fetch.ts';
 import { CHUNK_BYTES, DiskBlob } from './connection/disk-blob.ts';
 import { isLoopback } from './connection/hub-proxy.ts';
+import { HubWaits } from './connection/hub-waits.ts';
 import { Silence } from './connection/silence.ts';
 import { letGo, orAborted, partsOf, readShortText, sentenceIn } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
-import { type Outage, QUIET_MS_MAX } from './hub-outage.ts';
+import type { Outage } from './hub-outage.ts';
 import { faultOfReply, isPassing, type Passing, passingOf } from './hub-replies.ts';
 
 interface HubTransportOptions {
@@ -116,10 +117,8 @@ export class HubTransport {
   #hasStorageWorked = false;
   #outage: Outage | undefined;
   #forwardsTo: string | undefined;
-  readonly #notify: HubTransportOptions['notify'];
+  readonly #waits: HubWaits;
   readonly #bandwidth: Bandwidth | undefined;
-  /** The end of the wait that the user has been told of. */
-  #announcedUntilMs = 0;
   readonly #wait: NonNullable<HubTransportOptions['wait']>;
 
   constructor({
@@ -143,7 +142,7 @@ export class HubTransport {
     this.#login = login;
     this.#repository = repository;
     this.#send = send;
-    this.#notify = notify;
+    this.#waits = new HubWaits(notify, () => this.#outage?.isWaiting ?? false);
     this.#bandwidth = bandwidth;
     this.#wait = wait;
   }
@@ -222,7 +221,7 @@ export class HubTransport {
     parts: AsyncIterable<Uint8Array>,
     silence: Silence,
   ): AsyncGenerator<Uint8Array> {
-    for await (const part of parts) {
+    for await (const part of this.#waits.watchParts(parts)) {
       await silence.excuse(this.#bandwidth?.download(part.length, silence.signal));
       yield part;
     }
@@ -315,8 +314,10 @@ export class HubTransport {
     const request = Symbol();
     const onProgress = (): void => {
       [failures, waitedMs] = [0, 0];
+      this.#waits.recover();
       this.#outage?.recover(request);
     };
+    const leave = this.#waits.enter();
     try {
       for (;;) {
         try {
@@ -330,6 +331,7 @@ export class HubTransport {
         }
       }
     } finally {
+      leave();
       this.#outage?.leave(request);
     }
   }
@@ -352,24 +354,10 @@ export class HubTransport {
     }
     if (failures >= (this.#hasAnswered ? ATTEMPTS_MAX : FIRST_ATTEMPTS_MAX)) throw passing.fault;
     const waitMs = waitBefore(failures, passing);
-    if (passing.waitMs !== undefined) this.#announce(passing.fault, waitMs);
+    if (passing.waitMs !== undefined)
+      this.#waits.announce(passing.fault, waitMs, this.#token !== undefined);
     await this.#wait(waitMs, signal);
     return waitMs;
-  }
-
-  /** Requests that wait together get one notice. */
-  #announce({ detail }: FaultError, waitMs: number): void {
-    const untilMs = performance.now() + waitMs;
-    if (waitMs <= QUIET_MS_MAX || untilMs < this.#announcedUntilMs + QUIET_MS_MAX) return;
-    this.#announcedUntilMs = untilMs;
-    const advice =
-      this.#token === undefined && detail.why?.startsWith('status 429')
-        ? '; everybody at this IP address shares one limit, and a token (HF_TOKEN) has its own'
-        : '';
-    this.#notify?.(
-      `waiting ${Math.round(waitMs / 1000)} s for the hub (${detail.why})${advice}`,
-      'waiting',
-    );
   }
 
   async #once(
@@ -390,10 +378,12 @@ export class HubTransport {
       redirect: 'manual',
       signal: rest.signal ?? null,
     });
-    const response = await orAborted(asked, rest.signal).catch((error: unknown) => {
-      if (!isPassing(error)) throw error;
-      throw passingOf(error, this.#isStorage(url) ? new URL(url).host : undefined);
-    });
+    const response = await this.#waits
+      .watch(orAborted(asked, rest.signal))
+      .catch((error: unknown) => {
+        if (!isPassing(error)) throw error;
+        throw passingOf(error, this.#isStorage(url) ? new URL(url).host : undefined);
+      });
     this.#hasAnswered = true;
     const isExpired = response.status === 401 && this.#login !== undefined && this.#isHub(url);
     if (!isExpired || this.#token === undefined || body !== null) return response;

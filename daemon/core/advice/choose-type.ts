@@ -54,7 +54,7 @@ interface Question {
   /** The imatrix that a run would compute; undefined if the model cannot be calibrated. */
   readonly importance: Importance | undefined;
   readonly memory: MemoryLimit;
-  /** The name of the source's file, if it is a GGUF. */
+  /** The path of the source, if it is a GGUF on this machine. */
   readonly sourceFile?: string | undefined;
 }
 

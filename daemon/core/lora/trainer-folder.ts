@@ -9,6 +9,7 @@ import { printable, shellWord } from '../../../proto/encoding/escape.ts';
 import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX, parseHubSource } from '../../../proto/hub-name.ts';
+import type { Remedy } from '../../../proto/remedy.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { indexName, isModelFile } from '../checkpoint/shard-index.ts';
 import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
@@ -122,14 +123,22 @@ export class TrainerFolder {
     if (latest === undefined) return undefined;
     const more = paths.length > SHOWN_MAX ? ` and ${paths.length - SHOWN_MAX} more` : '';
     const why = `${lead} ${printable(paths.slice(0, SHOWN_MAX).join(', '))}${more}`;
-    return { why, hint: this.#adviseSource(latest) };
+    const save: Remedy = {
+      kind: 'source',
+      source: this.#nameSource(latest),
+      label: 'its latest save',
+    };
+    return { why, hint: this.#adviseSource(latest), remedies: [save] };
   }
 
   #adviseSource(inner: string): string {
+    return `repeat the command with this source: ${shellWord(this.#nameSource(inner))}`;
+  }
+
+  #nameSource(inner: string): string {
     const { repository, folder, revision } = parseHubSource(this.#source) ?? {};
     const parent = this.path ?? (folder === undefined ? repository : `${repository}/${folder}`);
-    const source = `${parent}/${inner}${revision === undefined ? '' : `@${revision}`}`;
-    return `repeat the command with this source: ${shellWord(source)}`;
+    return `${parent}/${inner}${revision === undefined ? '' : `@${revision}`}`;
   }
 }
 

@@ -117,6 +117,17 @@ export interface DescribePorts extends Pick<CalibrationPorts, 'openTemplate'> {
   readonly progress?: Pick<Progress, 'begin' | 'add'>;
 }
 
+/** The fault for a folder of GGUFs, whose remedies are the sources that it points to. */
+export async function offerFolderSources(
+  source: Source,
+  name: string,
+  ports: DescribePorts,
+  signal: AbortSignal,
+): Promise<FaultError> {
+  const { head } = await readCard(source, ports, signal);
+  return offerSources(await listGgufFolder(source, name), head);
+}
+
 /** @throws FaultError if the source, the name or the requested layers are wrong */
 export async function describeSource(
   source: Source,
@@ -130,7 +141,7 @@ export async function describeSource(
       ? await describeDirectory(source, request, ports, signal).catch(async (error: unknown) => {
           const folder = await listGgufFolder(source, request.source);
           if (!hasOnlyGgufs(error, folder)) throw withConversionHint(error, source, request);
-          throw offerSources(folder, (await readCard(source, ports, signal)).head);
+          throw await offerFolderSources(source, request.source, ports, signal);
         })
       : await describeFile(source, source.named, request, signal);
   if (request.base !== undefined && merged === undefined) {

@@ -4,6 +4,7 @@
  *   headers of the source, read once ──▶ chooseType ──▶ a rough estimate of each command ──▶ ChoiceReport
  */
 
+import type { Notify } from '../../../proto/events/notices.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { ChoiceReport, ChosenType, CompleteChoice } from '../../../proto/reports/choice.ts';
 import { canImprove, listJobs } from '../../../proto/reports/choice-options.ts';
@@ -20,6 +21,7 @@ import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { isTextOnly, withEncoders } from '../inputs/open-encoders.ts';
+import { withBetterSources } from './advice/better-sources.ts';
 import { estimate, planExpected } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
@@ -33,8 +35,30 @@ const UNTIMED = { seconds: undefined };
 // A run takes about this long to tokenize the default text. Its other times depend only on the number of chunks.
 const TOKENIZING_MS = 500;
 
-/** @throws FaultError if the source cannot be read or quantized */
+/**
+ * @param notify is told when a wait for the hub starts and ends
+ * @throws FaultError if the source cannot be read or quantized
+ */
 export async function choose(
+  request: ChooseRequest,
+  own: RunPorts,
+  notify: Notify,
+  drain: AbortSignal,
+): Promise<CompleteChoice> {
+  const onWait: Notify = (text, kind) => {
+    if (kind === 'outage' || kind === 'recovery') notify(text, kind);
+  };
+  const openSource: RunPorts['openSource'] = (name, options) =>
+    own.openSource(name, { signal: drain, ...options, notify: onWait });
+  const ports = { ...own, openSource };
+  try {
+    return await answer(request, ports, drain);
+  } catch (error) {
+    throw await withBetterSources(error, request, ports, drain);
+  }
+}
+
+async function answer(
   { scoreChunks, skipsTimes, ...asked }: ChooseRequest,
   ports: RunPorts,
   drain: AbortSignal,
@@ -61,14 +85,16 @@ export async function choose(
           expectImportance(outputs.request, undefined, described, ports),
         ),
       );
-      const { named: sourceFile } = session.source;
+      const { named, remote } = session.source;
+      // A file on a hub cannot be run before a run has copied it.
+      const sourceFile = named !== undefined && remote === undefined ? source : undefined;
       const withMmproj = { ...calibrated, mmproj: 'auto' } as const;
       const whole = await withEncoders(described, withMmproj, session.source, drain);
       const report = chooseType({ ...whole, memory, importance, sourceFile });
       const { best, recommended } = report;
       const complete = (timed: ChoiceReport): CompleteChoice => ({
         ...timed,
-        jobs: listJobs(timed, memory.context),
+        jobs: listJobs(timed, memory.context, remote !== undefined),
         encoders: whole.encoders ? 'kept' : isTextOnly(whole) ? 'dropped' : undefined,
       });
       if (best === undefined) return complete(report);

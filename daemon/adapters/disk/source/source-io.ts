@@ -4,7 +4,12 @@ import type { BigIntStats } from 'node:fs';
 import { type FileHandle, stat } from 'node:fs/promises';
 import { type FaultDetail, FaultError, type FaultKind } from '../../../../proto/fault.ts';
 import { remedies, step } from '../../../../proto/remedy.ts';
-import { codeOf, systemFault, systemFaults } from '../../../../proto/system-faults.ts';
+import {
+  codeOf,
+  systemFault,
+  systemFaults,
+  systemMessage,
+} from '../../../../proto/system-faults.ts';
 import { fill } from '../file-access.ts';
 import { sourceFaults } from './source-faults.ts';
 
@@ -43,7 +48,9 @@ export async function statOf(path: string, file: string, absent: FaultKind): Pro
     if (isAbsent && absent === sourceFaults.sourceChanged)
       throw new FaultError(absent, { file, ...GONE }, { cause: error });
     const kind = isAbsent ? absent : sourceFaults.readFailed;
-    throw new FaultError(kind, { file, why: code }, { cause: error });
+    // The fault itself says that the file is missing.
+    const why = code === 'ENOENT' ? undefined : systemMessage(error);
+    throw new FaultError(kind, { file, why }, { cause: error });
   }
 }
 
