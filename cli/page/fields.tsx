@@ -2,13 +2,15 @@
 
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { useNavigation } from './shared/form-address.tsx';
 
 const PAUSE_MS = 800;
 
 interface SettledInputProps {
   readonly id: string;
   readonly value: string;
-  readonly onSettle: (value: string) => void;
+  /** @param isPause whether the user has only paused, and may go on typing */
+  readonly onSettle: (value: string, isPause: boolean) => void;
   /** Called at once, while the value is still changing. */
   readonly onEdit?: () => void;
   readonly attributes?: JSX.IntrinsicElements['input'];
@@ -21,17 +23,29 @@ export function SettledInput({ id, value, onSettle, onEdit, attributes }: Settle
   const latestOnSettle = useRef(onSettle);
   latestOnSettle.current = onSettle;
   useEffect(() => () => window.clearTimeout(timer.current), []);
-  const settle = (text: string): void => {
+  const stopTimer = (): void => {
     window.clearTimeout(timer.current);
-    latestOnSettle.current(text);
+    timer.current = undefined;
+  };
+  const dropDraft = (): void => {
+    stopTimer();
     setDraft(undefined);
   };
+  useNavigation(dropDraft);
+  const settle = (text: string): void => {
+    latestOnSettle.current(text, false);
+    dropDraft();
+  };
   const edit = (text: string, isPaste: boolean): void => {
-    window.clearTimeout(timer.current);
+    stopTimer();
     setDraft(text);
     onEdit?.();
     // The draft stays, so that "1." is not rewritten as "1" under the user's fingers.
-    timer.current = window.setTimeout(() => latestOnSettle.current(text), isPaste ? 0 : PAUSE_MS);
+    const report = (): void => {
+      stopTimer();
+      latestOnSettle.current(text, !isPaste);
+    };
+    timer.current = window.setTimeout(report, isPaste ? 0 : PAUSE_MS);
   };
   return (
     <input
@@ -43,7 +57,9 @@ export function SettledInput({ id, value, onSettle, onEdit, attributes }: Settle
       value={draft ?? value}
       onInput={(event) => edit(event.currentTarget.value, event.inputType === 'insertFromPaste')}
       onKeyDown={(event) => event.key === 'Enter' && settle(event.currentTarget.value)}
-      onBlur={() => draft !== undefined && settle(draft)}
+      onBlur={(event) =>
+        timer.current === undefined ? dropDraft() : settle(event.currentTarget.value)
+      }
     />
   );
 }

@@ -4,6 +4,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { MemoryOptions } from '../../proto/reports/choice-options.ts';
 import { type Computer, usableRamBytes } from '../../proto/reports/computer.ts';
 import { SettledInput } from './fields.tsx';
+import { useNavigation } from './shared/form-address.tsx';
 import { GIB, gigabytes } from './wording.ts';
 
 export interface Target {
@@ -26,6 +27,8 @@ export function toMemoryOptions(target: Target): MemoryOptions {
 }
 
 const CONTEXTS = [2, 4, 8, 16, 32, 64, 128].map((count) => count * 1024);
+const countText = (tokens: number): string =>
+  tokens % 1024 === 0 ? `${tokens / 1024}k` : `${tokens}`;
 const GB_MIN = 0.01;
 const GB_MAX = 8192;
 
@@ -44,12 +47,15 @@ interface MemoryFieldsProps {
   /** Reports whether a field has no usable number. */
   readonly onInvalid: (isInvalid: boolean) => void;
   readonly onChange: (target: Target) => void;
+  /** @param tokens undefined for the automatic context */
+  readonly onContext: (tokens: number | undefined) => void;
 }
 
 export function MemoryFields(props: MemoryFieldsProps) {
-  const { computer, target, context, onEdit, onInvalid, onChange } = props;
+  const { computer, target, context, onEdit, onInvalid, onChange, onContext } = props;
   /** What the user has typed into a field, if it is not a size. */
   const [wrong, setWrong] = useState<{ ram?: string | undefined; card?: string | undefined }>({});
+  useNavigation(() => setWrong({}));
   const isInvalid = wrong.ram !== undefined || wrong.card !== undefined;
   useEffect(() => {
     onInvalid(isInvalid);
@@ -58,8 +64,7 @@ export function MemoryFields(props: MemoryFieldsProps) {
   const detected = toTarget(computer);
   const isChanged =
     target.ramBytes !== detected.ramBytes || target.vramBytes !== detected.vramBytes;
-  const tokens = target.context ?? context;
-  const contexts = [...new Set([...CONTEXTS, tokens])].sort((a, b) => a - b);
+  const contexts = [...new Set(CONTEXTS.concat(target.context ?? []))].sort((a, b) => a - b);
   const reset = (): void => {
     // The button is about to disappear.
     document.getElementById('ram')?.focus();
@@ -91,12 +96,13 @@ export function MemoryFields(props: MemoryFieldsProps) {
           <label for="context">Context</label>
           <select
             id="context"
-            value={tokens}
-            onChange={(event) => onChange({ ...target, context: +event.currentTarget.value })}
+            value={target.context ?? ''}
+            onChange={(event) => onContext(Number(event.currentTarget.value) || undefined)}
           >
+            <option value="">{target.context ? 'Automatic' : `Auto: ${countText(context)}`}</option>
             {contexts.map((count) => (
               <option key={count} value={count}>
-                {count % 1024 === 0 ? `${count / 1024}k` : count} tokens
+                {countText(count)} tokens
               </option>
             ))}
           </select>

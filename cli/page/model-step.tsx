@@ -6,6 +6,7 @@ import { SettledInput } from './fields.tsx';
 import { Picker } from './picker.tsx';
 import { Action } from './shared/action.tsx';
 import { Fault } from './shared/fault.tsx';
+import { HubWait } from './shared/hub-wait.tsx';
 import { Icon, Spinner } from './shared/icon.tsx';
 import { hasRemedy } from './shared/remedies.tsx';
 import type { Failure } from './shared/sentences.ts';
@@ -21,11 +22,14 @@ interface ModelStepProps {
   readonly model: ModelName;
   readonly report: CompleteChoice | undefined;
   readonly fault: Failure | undefined;
+  /** Why the answer takes long, while quantd waits for the hub. */
+  readonly hubWait: string | undefined;
   readonly hasToken: boolean;
   /** Whether nothing stands above the form. */
   readonly isFirst: boolean;
   readonly onEdit: () => void;
-  readonly onChange: (model: ModelName) => void;
+  /** @param isTentative whether the user may still be typing */
+  readonly onChange: (model: ModelName, isTentative?: boolean) => void;
   readonly onRetry: () => void;
 }
 
@@ -35,8 +39,8 @@ const EXAMPLE = 'HuggingFaceTB/SmolLM2-135M-Instruct';
 export function ModelStep(props: ModelStepProps) {
   const { model, report, fault, hasToken, onEdit, onChange, onRetry } = props;
   const { source, base } = model;
-  const setSource = (text: string): void =>
-    onChange({ source: text.trim(), base: text.trim() === source ? base : undefined });
+  const setSource = (text: string, isTentative = false): void =>
+    onChange({ source: text.trim(), base: text.trim() === source ? base : undefined }, isTentative);
   const retry = (): void => {
     // The control that has the focus is about to disappear.
     focusSource();
@@ -65,6 +69,7 @@ export function ModelStep(props: ModelStepProps) {
           <About
             source={source}
             report={report}
+            hubWait={props.hubWait}
             onExample={() => {
               focusSource();
               setSource(EXAMPLE);
@@ -101,10 +106,11 @@ const isPath = (source: string): boolean => /^([/\\~.]|[a-z]:[/\\])/i.test(sourc
 interface AboutProps {
   readonly source: string;
   readonly report: CompleteChoice | undefined;
+  readonly hubWait: string | undefined;
   readonly onExample: () => void;
 }
 
-function About({ source, report, onExample }: AboutProps) {
+function About({ source, report, hubWait, onExample }: AboutProps) {
   if (source === '') {
     return (
       <p class="quiet">
@@ -116,6 +122,7 @@ function About({ source, report, onExample }: AboutProps) {
       </p>
     );
   }
+  if (hubWait !== undefined) return <HubWait text={hubWait} />;
   if (report === undefined) {
     return (
       <p class="quiet">

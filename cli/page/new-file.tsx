@@ -4,9 +4,9 @@
  *   model, memory ──▶ quantd choose ──▶ a size ──▶ quantize --dry-run, twice ──▶ quantize --detach
  */
 
-import { useRef, useState } from 'preact/hooks';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import type { PageSetup, ResolvedModel } from '../../proto/page/answers.ts';
-import type { PageChoice, PageMemory } from '../../proto/page/requests.ts';
+import type { PageChoice, PageMemoryChange } from '../../proto/page/requests.ts';
 import type { CompleteChoice } from '../../proto/reports/choice.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
 import { countedText } from '../format.ts';
@@ -18,7 +18,14 @@ import {
   toTarget,
 } from './memory-fields.tsx';
 import { type ModelName, ModelStep } from './model-step.tsx';
-import { changeForm, type Form, useForm } from './shared/form-address.tsx';
+import {
+  changeForm,
+  confirmModel,
+  type Form,
+  useForm,
+  useNavigation,
+} from './shared/form-address.tsx';
+import { findHubWait } from './shared/hub-wait.tsx';
 import { findLine, post, useCommand } from './shared/requests.tsx';
 import { findRecommended, SizeStep } from './size-step.tsx';
 import { StartStep } from './start-step.tsx';
@@ -55,35 +62,46 @@ function useChoice(name: ModelName, target: Target | undefined, attempt: number)
   )
     last.current = undefined;
   if (model && report && target) last.current = { name, target, model, report };
-  return { choice: last.current, fault: output.fault, isCurrent: report !== undefined };
+  const isCurrent = report !== undefined;
+  useEffect(() => {
+    if (isCurrent) confirmModel();
+  }, [isCurrent, source]);
+  return { choice: last.current, fault: output.fault, hubWait: findHubWait(output), isCurrent };
 }
 
 /** The fields in the address count first, then what the user has entered last, and then what was detected. */
-function findTarget(form: Form, setup: PageSetup | undefined, onSaved: () => void) {
-  if (setup === undefined) return { target: undefined, setTarget: () => undefined };
-  const { computer, memory } = setup;
+function findTarget(form: Form, { computer, memory }: PageSetup): Target {
   const detected = toTarget(computer);
   const ramBytes = parseGigabytes(form.ram) || memory.ramBytes || detected.ramBytes;
-  const target: Target = {
+  const context = /^[1-9]\d{0,7}$/.test(form.context ?? '') ? Number(form.context) : undefined;
+  return {
     ramBytes,
     usableBytes: ramBytes === detected.ramBytes ? detected.usableBytes : undefined,
     vramBytes: parseGigabytes(form.card) ?? memory.vramBytes ?? detected.vramBytes,
-    context: /^[1-9]\d{0,7}$/.test(form.context ?? '') ? Number(form.context) : memory.context,
+    context: form.context === undefined ? memory.context : context,
   };
-  const setTarget = ({ ramBytes, vramBytes, context }: Target): void => {
-    changeForm({
-      ram: `${ramBytes / GIB}`,
-      card: `${vramBytes / GIB}`,
-      context: context?.toString(),
-    });
-    const entered: PageMemory = {
-      ramBytes: ramBytes === detected.ramBytes ? undefined : ramBytes,
-      vramBytes: vramBytes === detected.vramBytes ? undefined : vramBytes,
-      context,
-    };
-    void post('memory', entered).then(onSaved);
-  };
-  return { target, setTarget };
+}
+
+/** Puts the sizes into the form, and remembers them for later models. */
+async function saveSizes({ ramBytes, vramBytes }: Target, { computer }: PageSetup): Promise<void> {
+  changeForm({ ram: `${ramBytes / GIB}`, card: `${vramBytes / GIB}` });
+  const detected = toTarget(computer);
+  await post('memory', {
+    ramBytes: ramBytes === detected.ramBytes ? null : ramBytes,
+    vramBytes: vramBytes === detected.vramBytes ? null : vramBytes,
+  } satisfies PageMemoryChange);
+}
+
+async function saveContext(tokens: number | undefined): Promise<void> {
+  changeForm({ context: `${tokens ?? 'auto'}` });
+  await post('memory', { context: tokens ?? null } satisfies PageMemoryChange);
+}
+
+/** Advice is about one model, so it is not remembered. */
+function takeAdvisedContext(tokens: number): void {
+  // The button is about to disappear.
+  document.getElementById('context')?.focus();
+  changeForm({ context: `${tokens}` });
 }
 
 export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFileProps) {
@@ -92,8 +110,9 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
   const [isEditing, setEditing] = useState(false);
   const [isInvalid, setInvalid] = useState(false);
   const [attempt, setAttempt] = useState(0);
-  const { target, setTarget } = findTarget(form, setup, onSetupChange);
-  const { choice, fault, isCurrent } = useChoice(name, target, attempt);
+  useNavigation(() => setEditing(false));
+  const target = setup && findTarget(form, setup);
+  const { choice, fault, hubWait, isCurrent } = useChoice(name, target, attempt);
   const report = choice?.report;
   const findType = (wanted: string | undefined) =>
     report?.types.find(({ ftype }) => ftype === wanted);
@@ -101,14 +120,10 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
   const jobs = type && report?.jobs[type.ftype];
   const isOutdated = isEditing || !isCurrent;
   const onEdit = (): void => setEditing(true);
-  const settle =
-    <Value,>(set: (value: Value) => void) =>
-    (value: Value) => {
-      setEditing(false);
-      set(value);
-    };
-  const setName = ({ source, base }: ModelName): void =>
-    changeForm({ model: source || undefined, base });
+  const setName = ({ source, base }: ModelName, isTentative = false): void => {
+    setEditing(false);
+    changeForm({ model: source || undefined, base }, isTentative);
+  };
   const retry = (): void => {
     setAttempt(attempt + 1);
     onSetupChange();
@@ -124,11 +139,14 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
         {overview.runs.length === 0 ? 'Make a file that fits your computer' : 'Make another file'}
       </h2>
       <ModelStep
-        {...{ report, fault, onEdit }}
+        report={report}
+        fault={fault}
+        hubWait={hubWait}
+        onEdit={onEdit}
         model={name}
         isFirst={overview.run === undefined}
         hasToken={setup?.hasToken ?? false}
-        onChange={settle(setName)}
+        onChange={setName}
         onRetry={retry}
       />
       {choice === undefined && overview.run === undefined && <Outlook />}
@@ -140,7 +158,7 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
           isOutdated={isOutdated}
           isInvalid={isInvalid}
           onSelect={(type) => changeForm({ type })}
-          onContext={(context) => setTarget({ ...target, context })}
+          onContext={takeAdvisedContext}
         >
           <MemoryFields
             computer={setup.computer}
@@ -148,7 +166,11 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
             context={choice.report.context}
             onEdit={onEdit}
             onInvalid={setInvalid}
-            onChange={settle(setTarget)}
+            onChange={(sizes) => {
+              setEditing(false);
+              void saveSizes(sizes, setup).then(onSetupChange);
+            }}
+            onContext={(tokens) => void saveContext(tokens).then(onSetupChange)}
           />
         </SizeStep>
       )}

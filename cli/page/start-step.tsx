@@ -7,17 +7,17 @@ import type { PageJob } from '../../proto/page/requests.ts';
 import type { TypeChoice, TypeJobs } from '../../proto/reports/choice.ts';
 import type { OutputOptions } from '../../proto/reports/choice-options.ts';
 import { bytesText } from '../../proto/sizes.ts';
-import { CostCard, type Effort, isBlocked } from './cost-card.tsx';
+import { CostCard, type Effort } from './cost-card.tsx';
 import { SettledInput } from './fields.tsx';
 import { Picker } from './picker.tsx';
 import { Copy } from './shared/copy.tsx';
 import { Fault } from './shared/fault.tsx';
-import { changeForm, listAllowed, useForm } from './shared/form-address.tsx';
-import { Spinner } from './shared/icon.tsx';
+import { changeForm, listAllowed, useForm, useNavigation } from './shared/form-address.tsx';
+import { findHubWait, HubWait } from './shared/hub-wait.tsx';
 import { Notes } from './shared/notes.tsx';
 import { hasRemedy } from './shared/remedies.tsx';
-import { findLine, type Output, runCommand, useCommand } from './shared/requests.tsx';
-import type { Failure } from './shared/sentences.ts';
+import { findLine, type Output, useCommand } from './shared/requests.tsx';
+import { findStartState, StartButton } from './start-button.tsx';
 import { toFailure } from './wording.ts';
 
 interface StartStepProps {
@@ -56,6 +56,7 @@ export function StartStep(props: StartStepProps) {
   const setWanted = (effort: Effort): void => changeForm({ effort });
   const [attempt, setAttempt] = useState(0);
   const [isEditing, setEditing] = useState(false);
+  useNavigation(() => setEditing(false));
   const { quick, best } = usePlans(props, allowed, attempt);
   const chosen = form.effort !== 'quick' && best ? best : quick;
   const { plan } = chosen;
@@ -65,7 +66,7 @@ export function StartStep(props: StartStepProps) {
   const defects = plan.lines.flatMap((line) =>
     line.type === 'notice' && line.kind === 'defect' ? line.text : [],
   );
-  const isEstimated = findLine(plan, 'estimate') !== undefined;
+  const hubWait = findHubWait(quick.plan, best?.plan);
   const setFolder = (text: string): void => {
     setEditing(false);
     changeForm({ folder: text.trim() || undefined });
@@ -98,6 +99,9 @@ export function StartStep(props: StartStepProps) {
           </CostCard>
         )}
       </fieldset>
+      <div role="status">
+        <HubWait text={hubWait} />
+      </div>
       <Obstacles plan={plan} onRetry={() => setAttempt(attempt + 1)} />
       <div class="launch">
         <div class="field">
@@ -115,7 +119,7 @@ export function StartStep(props: StartStepProps) {
         <StartButton
           job={job}
           text={best ? `Start the ${chosen === best ? 'best' : 'quick'} file` : 'Start'}
-          isReady={isEstimated && !isBlocked(plan) && !isOutdated && !isEditing}
+          state={findStartState(plan, isOutdated, isEditing)}
           onStarted={onStarted}
         />
       </div>
@@ -169,39 +173,4 @@ function Basis({ plan }: { plan: Output }) {
   );
   const texts = [...notices, ...(basis ? [`the time is estimated ${basis.join('; ')}`] : [])];
   return <Notes label="About this estimate" texts={texts} />;
-}
-
-interface StartButtonProps {
-  readonly job: PageJob;
-  readonly text: string;
-  readonly isReady: boolean;
-  readonly onStarted: (run: number) => void;
-}
-
-function StartButton({ job, text, isReady, onStarted }: StartButtonProps) {
-  const [isStarting, setStarting] = useState(false);
-  const [failure, setFailure] = useState<{ job: string; fault: Failure | undefined }>();
-  const start = async (): Promise<void> => {
-    if (!isReady || isStarting) return;
-    setStarting(true);
-    const output = await runCommand('start', job);
-    setStarting(false);
-    setFailure({ job: JSON.stringify(job), fault: output.fault });
-    const accepted = findLine(output, 'accepted');
-    if (accepted) onStarted(accepted.run);
-  };
-  return (
-    <>
-      <button
-        type="button"
-        class="main start"
-        aria-disabled={!isReady || isStarting}
-        onClick={() => void start()}
-      >
-        {isStarting && <Spinner />}
-        {text}
-      </button>
-      {failure?.fault && failure.job === JSON.stringify(job) && <Fault fault={failure.fault} />}
-    </>
-  );
 }

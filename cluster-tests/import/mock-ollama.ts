@@ -26,6 +26,8 @@ export interface Behavior {
   /** Built-in formats by name, of which the first is forced on a model that names none. */
   readonly forced?: Readonly<Record<string, Format>>;
   readonly createError?: string;
+  /** The route whose requests get no answer. */
+  readonly hangsAt?: string;
 }
 
 interface Model extends ModelSettings {
@@ -78,7 +80,15 @@ export class MockOllama {
   readonly models = new Map<string, Model>();
   readonly blobs = new Set<string>();
   rewrites = 0;
+  /** The requests that are still waiting because of `hangsAt`. */
+  hanging = 0;
   readonly #server = createServer((request, response) => {
+    if (request.url === `/api/${this.behavior.hangsAt}`) {
+      this.hanging++;
+      request.resume();
+      response.once('close', () => this.hanging--);
+      return;
+    }
     void buffer(request).then((bytes) => {
       const [status, body = {}] = this.#answer(
         request.method,

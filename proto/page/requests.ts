@@ -71,6 +71,13 @@ export const pageMemory = z.strictObject({
   context: memory.shape.context,
 });
 
+/** null forgets a value, and an absent one stays. */
+export const pageMemoryChange = z.strictObject({
+  ramBytes: pageMemory.shape.ramBytes.nullable(),
+  vramBytes: pageMemory.shape.vramBytes.nullable(),
+  context: pageMemory.shape.context.nullable(),
+});
+
 export const pagePause = z.strictObject({ machine: text.optional() });
 
 export const pageClean = z.strictObject({ dryRun: z.boolean() });
@@ -99,5 +106,6 @@ export const pageEnvironment = z.strictObject({
 export type PageChoice = z.infer<typeof pageChoice>;
 export type PageJob = z.infer<typeof pageJob>;
 export type PageMemory = z.infer<typeof pageMemory>;
+export type PageMemoryChange = z.infer<typeof pageMemoryChange>;
 export type PageImport = z.infer<typeof pageImport>;
 export type PageEnvironment = z.infer<typeof pageEnvironment>;

@@ -18,7 +18,10 @@ const FIELDS = [
   'allow',
 ] as const;
 
-/** The sizes are in GiB, and `allow` has codes with commas between them. An empty `base` shows its field. */
+/**
+ * The sizes are in GiB, and `allow` has codes with commas between them. An empty `base` shows its field, and a
+ * `context` that is no number is automatic.
+ */
 export type Form = { readonly [Field in (typeof FIELDS)[number]]?: string | undefined };
 
 const CHANGED = 'form-changed';
@@ -39,18 +42,41 @@ function announce(next: Form): void {
 
 window.addEventListener('popstate', () => announce(readAddress()));
 
-/** Another model is a new entry in the history, and starts without the choices for the last one. */
-export function changeForm(change: Form): void {
+/** The state of an entry in the history whose model may be only the start of a name. */
+const TENTATIVE = 'tentative';
+
+/**
+ * Another model is a new entry in the history, and starts without the choices for the last one.
+ * @param isTentative whether the user may still be typing the model; the next one then replaces its entry
+ */
+export function changeForm(change: Form, isTentative = false): void {
   const isOtherModel = 'model' in change && change.model !== form.model;
-  const forgotten = isOtherModel ? { base: undefined, type: undefined, allow: undefined } : {};
+  const forgotten = isOtherModel
+    ? { base: undefined, type: undefined, allow: undefined, context: undefined }
+    : {};
   const next = { ...form, ...forgotten, ...change };
   const entries = Object.entries(next).flatMap(([field, value]) =>
     value === undefined || SECRET.test(value) ? [] : [[field, value]],
   );
   const address = `#${new URLSearchParams(entries)}`;
-  if (isOtherModel) history.pushState(null, '', address);
-  else history.replaceState(null, '', address);
+  const state = isTentative ? TENTATIVE : null;
+  if (!isOtherModel) history.replaceState(history.state, '', address);
+  else if (history.state === TENTATIVE) history.replaceState(state, '', address);
+  else history.pushState(state, '', address);
   announce(next);
+}
+
+/** The model has turned out to exist, so Back should return to it. */
+export function confirmModel(): void {
+  history.replaceState(null, '');
+}
+
+/** Calls `forget` after Back and Forward, which outdate whatever the user was typing. */
+export function useNavigation(forget: () => void): void {
+  useEffect(() => {
+    window.addEventListener('popstate', forget);
+    return () => window.removeEventListener('popstate', forget);
+  }, []);
 }
 
 export function allowDefect(code: string): void {

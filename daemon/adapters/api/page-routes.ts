@@ -39,7 +39,7 @@ import {
   pageImport,
   pageJob,
   pageLan,
-  pageMemory,
+  pageMemoryChange,
   pagePause,
   pageToken,
 } from '../../../proto/page/requests.ts';
@@ -115,7 +115,7 @@ function addSetupRoutes(
     return context.json(await listFolder(commands.resolvePath(path), showsHidden));
   });
   app.post('/memory', async (context) => {
-    await settings.setMemory(await parseBody(pageMemory, context));
+    await settings.changeMemory(await parseBody(pageMemoryChange, context));
     return context.json({});
   });
   app.post('/token', async (context) => {

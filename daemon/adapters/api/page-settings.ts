@@ -1,7 +1,7 @@
 /** What the dashboard remembers in the data directory. A browser's storage would be lost with each new port. */
 
 import * as z from 'zod';
-import { pageMemory } from '../../../proto/page/requests.ts';
+import { type PageMemoryChange, pageMemory } from '../../../proto/page/requests.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 
 const FILE = 'page-settings';
@@ -32,8 +32,11 @@ export class PageSettings {
     return this.#current;
   }
 
-  async setMemory(memory: Settings['memory']): Promise<void> {
-    await this.#change((old) => ({ ...old, memory }));
+  async changeMemory(change: PageMemoryChange): Promise<void> {
+    await this.#change((old) => {
+      const kept = Object.entries({ ...old.memory, ...change }).filter(([, size]) => size !== null);
+      return { ...old, memory: pageMemory.parse(Object.fromEntries(kept)) };
+    });
   }
 
   async dismiss({ run, since }: Settings['dismissed'][number]): Promise<void> {
