@@ -1,8 +1,8 @@
 /** What the dashboard's server answers, beside the overview and the JSON of commands. */
 
-import type { ImportRecord } from '../formats/import-records.ts';
 import type { Computer } from '../reports/computer.ts';
 import type { ListedRun } from '../reports/overview.ts';
+import type { ImportRecord } from './import-records.ts';
 import type { PageMemory } from './requests.ts';
 
 export interface PageSetup {

@@ -8,14 +8,14 @@
 
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import type { ResultImport, RunResult } from '../../../proto/page/answers.ts';
+import { importCommand, processArguments } from '../../../proto/page/commands.ts';
 import {
   IMPORTS_FILE,
   IMPORTS_VERSION,
   type ImportRecord,
   importRecords,
-} from '../../../proto/formats/import-records.ts';
-import type { ResultImport, RunResult } from '../../../proto/page/answers.ts';
-import { importCommand, processArguments } from '../../../proto/page/commands.ts';
+} from '../../../proto/page/import-records.ts';
 import type { PageImport } from '../../../proto/page/requests.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { readText } from '../disk/durable-files.ts';

@@ -6,7 +6,7 @@
 
 import * as z from 'zod';
 import type { FaultMessage } from '../fault.ts';
-import { pageImport } from '../page/requests.ts';
+import { pageImport } from './requests.ts';
 
 export const IMPORTS_FILE = 'imports';
 export const IMPORTS_VERSION = 1;
