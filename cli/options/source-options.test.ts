@@ -134,7 +134,7 @@ describe('hub defaults match the Hugging Face tools', () => {
   const names = [
     ...['HF_TOKEN', 'HUGGING_FACE_HUB_TOKEN', 'HF_TOKEN_PATH', 'HF_HOME', 'HF_HUB_CACHE'],
     ...['HF_HUB_OFFLINE', 'HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY', 'http_proxy'],
-    ...['NO_PROXY', 'no_proxy', 'HF_HUB_DISABLE_IMPLICIT_TOKEN'],
+    ...['NO_PROXY', 'no_proxy', 'HF_HUB_DISABLE_IMPLICIT_TOKEN', 'HF_PROFILE'],
   ];
   beforeEach(() => {
     for (const name of names) vi.stubEnv(name, undefined);
@@ -151,6 +151,23 @@ describe('hub defaults match the Hugging Face tools', () => {
     vi.stubEnv('HUGGING_FACE_HUB_TOKEN', 'hf_old');
     expect(hubOf({}).token).toBe('hf_old');
     expect(hubOf({}).login).toBe(undefined);
+  });
+
+  test('HF_PROFILE selects a stored login, and never falls back to another account', () => {
+    writeFileSync('token', 'hf_home');
+    writeFileSync(
+      'stored_tokens',
+      '[home]\nhf_token = hf_home\n\n[my/work]\r\nhf_token = hf_work\r\n',
+    );
+    vi.stubEnv('HF_PROFILE', 'my/work');
+    const { token, login } = hubOf({});
+    expect(token).toBe('hf_work');
+    expect(hubOf({ hubUrl: 'https://mirror.example' }).token).toBe(undefined);
+    // The daemon and the page's commands get the login in this variable.
+    vi.stubEnv('HF_TOKEN_PATH', login);
+    expect(hubOf({})).toMatchObject({ token, login });
+    vi.stubEnv('HF_PROFILE', 'work');
+    expect(hubOf({}, 'upload').token).toBe(undefined);
   });
 
   test.each([

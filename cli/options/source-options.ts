@@ -8,7 +8,6 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
-import { decodeLeniently } from '../../proto/encoding/decode-text.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import {
   HUB_PREFIX,
@@ -25,6 +24,7 @@ import {
   restrictLogin,
 } from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
+import { readLogin, selectProfile } from '../../proto/system/hub-login.ts';
 import { ReportedFault } from '../client/client.ts';
 import { join, resolve } from '../system/paths.ts';
 import { system } from '../system/system.ts';
@@ -251,16 +251,14 @@ function tokenOfEnvironment(): string | undefined {
   return HF_TOKEN?.trim() || HUGGING_FACE_HUB_TOKEN?.trim() || undefined;
 }
 
-/** The token of `hf auth login`, and its file. */
+/** The token of `hf auth login`, and where it is. An unknown profile gets none, and never another account's. */
 function storedLogin(): Pick<HubAccess, 'token' | 'login'> {
-  const login = resolve(expanded(process.env['HF_TOKEN_PATH']) ?? join(hubHome(), 'token'));
-  try {
-    const token = decodeLeniently(readFileSync(login)).trim();
-    return token === '' ? {} : { token, login };
-  } catch {
-    // Without a login: public repositories need no token.
-    return {};
-  }
+  const { HF_TOKEN_PATH, HF_PROFILE } = process.env;
+  const active = resolve(expanded(HF_TOKEN_PATH) ?? join(hubHome(), 'token'));
+  const profile = HF_PROFILE?.trim();
+  const login = profile ? selectProfile(active, profile) : active;
+  const token = readLogin(login, readFileSync);
+  return token === undefined ? {} : { token, login };
 }
 
 // A token is one short line; a longer file is something else.

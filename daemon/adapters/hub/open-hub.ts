@@ -8,7 +8,6 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
 import type { Notify } from '../../../proto/events/notices.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import {
@@ -19,6 +18,7 @@ import {
 } from '../../../proto/hub-name.ts';
 import { PUBLIC_HUB_URL, restrictLogin } from '../../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import { readLogin } from '../../../proto/system/hub-login.ts';
 import type { Bandwidth } from '../../ports/bandwidth.ts';
 import type { Source } from '../../ports/index.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
@@ -166,15 +166,6 @@ function nameOf(source: string): HubSourceName {
   throw new FaultError(hubFaults.badName, { why: JSON.stringify(source.slice(HUB_PREFIX.length)) });
 }
 
-/** The current token: a daemon runs for months, and a login expires after one. */
-function readLogin(path: string): string | undefined {
-  try {
-    return decodeLeniently(readFileSync(path)).trim() || undefined;
-  } catch {
-    return undefined;
-  }
-}
-
 /** @throws FaultError QD-2517, QD-2518 */
 export function transportOf(
   repository: string,
@@ -184,7 +175,8 @@ export function transportOf(
 ): HubTransport {
   // A stored run, or the daemon's own settings, may pair a login with a mirror.
   const { url = PUBLIC_HUB_URL, login, offline, ...access } = restrictLogin(given);
-  const token = (login === undefined ? undefined : readLogin(login)) ?? access.token;
+  // The current token: a daemon runs for months, and a login expires after one.
+  const token = (login === undefined ? undefined : readLogin(login, readFileSync)) ?? access.token;
   const sendNothing: typeof fetch = async (address) => {
     const path = /\/resolve\/[^/]+\/(.+)$/.exec(String(address))?.[1];
     const why = path && `${decodeURIComponent(path)} has not been downloaded`;
