@@ -46,6 +46,23 @@ test.each([
   await expect.poll(() => existsSync(lock), PATIENCE).toBe(false);
 });
 
+test.each([
+  ['systemd 257', 'none', '--what=sleep --mode=block-weak', 0],
+  ['an older systemd', '--mode=block-weak', '--what=sleep --mode=block', 0],
+  ['a session that may not block sleep', '--what=sleep', '--what=idle --mode=block', 1],
+])('takes the best lock that %s gives', async (_, refused, expected, warnings) => {
+  const folder = mkdtempSync(join(tmpdir(), 'quantd-awake-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const program = join(folder, 'systemd-inhibit');
+  const script = `#!/bin/sh\ncase "$*" in *${refused}*) exit 1;; esac\necho "$1 $2" > "$0.lock"\ncat\n`;
+  writeFileSync(program, script, { mode: 0o755 });
+  vi.stubEnv('PATH', `${folder}${delimiter}${process.env['PATH']}`);
+  const warn = vi.fn();
+  onTestFinished(linux.preventSleep(warn));
+  await expect.poll(() => readFileSync(`${program}.lock`, 'utf8').trim(), PATIENCE).toBe(expected);
+  expect(warn).toHaveBeenCalledTimes(warnings);
+});
+
 test('reports a missing program', async () => {
   vi.stubEnv('PATH', '/nonexistent');
   expect(await new Promise((resolve) => linux.preventSleep(resolve))).toContain('ENOENT');

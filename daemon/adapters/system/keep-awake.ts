@@ -16,7 +16,7 @@ export function keepAwake(
   let allowSleep: (() => void) | undefined;
   let idleMs = 0;
   const reportFailure = (why: string): void =>
-    log.write('info', `cannot prevent this machine from sleeping: ${why}`);
+    log.write('warn', `cannot prevent this machine from sleeping: ${why}`);
   setInterval(() => {
     idleMs = isWorking() ? 0 : idleMs + POLL_MS;
     if (idleMs === 0) allowSleep ??= system.preventSleep(reportFailure);

@@ -11,8 +11,15 @@ const LOCAL_TYPES: ReadonlySet<number> = new Set([
   0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0xca451a4e, 0x01021994, 0x794c7630,
   0x4d44, 0x2011bab0, 0x7366746e,
 ]);
-// Desktops suspend by their own timers, which only a `sleep` lock stops.
-const INHIBIT_OPTIONS = ['--what=sleep', '--who=quantd', '--why=A run is in progress'];
+const INHIBIT_OPTIONS = ['--who=quantd', '--why=A run is in progress'];
+// The best lock first. Desktops suspend by their own timers, which only a `sleep` lock stops.
+const LOCKS = [
+  // From systemd 257 on, a plain lock would also keep the user from suspending the machine.
+  ['--what=sleep', '--mode=block-weak'],
+  ['--what=sleep', '--mode=block'],
+  // Outside a local session, polkit may allow only this one.
+  ['--what=idle', '--mode=block'],
+] as const;
 
 export const linux: System = {
   ...posix,
@@ -20,9 +27,27 @@ export const linux: System = {
   isLocalDisk: async (path) => LOCAL_TYPES.has((await statfs(path)).type),
   availableMemory: freemem,
   isOnBattery: () => isDischarging('/sys/class/power_supply'),
-  preventSleep: (onFailure) => startInhibitor('systemd-inhibit', INHIBIT_OPTIONS, onFailure),
+  preventSleep: takeBestLock,
   localNetworkHint: undefined,
 };
+
+function takeBestLock(onFailure: (why: string) => void): () => void {
+  let isReleased = false;
+  let release = (): void => undefined;
+  const take = ([lock, ...weaker]: readonly (readonly string[])[]): void => {
+    if (lock === undefined || isReleased) return;
+    release = startInhibitor('systemd-inhibit', [...lock, ...INHIBIT_OPTIONS], (why) => {
+      // The last lock does not stop a desktop's timers, so the user must know.
+      if (weaker.length === 1) onFailure(`${why}; docs/platforms.md says how to allow it`);
+      take(weaker);
+    });
+  };
+  take(LOCKS);
+  return () => {
+    isReleased = true;
+    release();
+  };
+}
 
 export async function isDischarging(supplies: string): Promise<boolean> {
   for (const supply of await readdir(supplies).catch(() => [])) {
