@@ -97,8 +97,9 @@ const summaries: Readonly<Record<string, Summary>> = {
   },
   limits: {
     options: 'threads ram disk gpu hours busy battery upload download auto-upgrade',
-    examples: ['limits --hours 22-7 --threads 4'],
+    examples: ['limits --hours 22-7 --threads 4', 'limits tower --hours "mon-fri 18:30-7"'],
   },
+  resume: { examples: ['resume --for 3h', 'resume tower'] },
   pause: { examples: ['pause --for 3h', 'pause tower'] },
 };
 

@@ -114,7 +114,7 @@ async function main(): Promise<void> {
   const limits = await openLimits(dataDirectory, clock);
   // A machine whose disk is full must still start, and has the limits until it stops.
   await limits.store.change(given.givenLimits).catch(() => undefined);
-  const settings = withStoredLimits({ ...given, name }, limits.store.stored.options);
+  const settings = withStoredLimits({ ...given, name }, limits.store.stored);
   const log = openLog(settings);
   for (const notice of notices) log.write('warn', notice);
   await begin(settings, limits, lock, log, notices).catch((error: unknown) => {

@@ -43,6 +43,7 @@ import { publicKeyOf } from './core/membership/peer-id.ts';
 import type { MachineLimits } from './limits/machine-limits.ts';
 import { runNotifyCommand } from './notify-command.ts';
 import { Watches } from './overview/watches.ts';
+import type { Bandwidth } from './ports/bandwidth.ts';
 import type { Gpu } from './ports/gpu.ts';
 import type { Clock, LocalService, PublishTarget, Source } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
@@ -185,7 +186,7 @@ export class Service implements LocalService {
   /** Opens a folder, a file or a repository as it is, without the base model of an adapter. */
   open(
     source: string,
-    options: SourceOptions & { readonly allowance?: Allowance },
+    options: SourceOptions & { readonly allowance?: Allowance; readonly bandwidth?: Bandwidth },
   ): Promise<Source> {
     const {
       hub: access = {},
@@ -195,6 +196,7 @@ export class Service implements LocalService {
       isLongLived,
       notify,
       allowance,
+      bandwidth = this.#limits.bandwidth,
     } = options;
     const { dataDirectory } = this.#settings;
     const hashFile: Addon['sha256File'] = (...asked) => this.#kernels.sha256File(...asked);
@@ -213,7 +215,7 @@ export class Service implements LocalService {
       isLongLived,
       notify,
       allowance,
-      bandwidth: this.#limits.bandwidth,
+      bandwidth,
     });
   }
 

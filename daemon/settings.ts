@@ -8,6 +8,7 @@ import { availableParallelism, hostname, totalmem } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { FaultError, reasonOf } from '../proto/fault.ts';
+import type { LimitsFile } from '../proto/formats/limits-file.ts';
 import { accessOfEnvironment, allowsLogin } from '../proto/requests/hub-access.ts';
 import {
   badOption,
@@ -100,9 +101,23 @@ export function parseSettings(
   };
 }
 
-/** The settings with the threads, memory and disk that the machine remembers, unless this daemon has its own. */
-export function withStoredLimits(settings: Settings, stored: LimitOptions): Settings {
-  return { ...settings, ...resourcesOf({ ...stored, ...settings.ownLimits }) };
+/**
+ * The settings with the threads, memory and disk that the machine remembers, unless this daemon has its own.
+ * A daemon has one pool of threads and one of memory, so a coordinator's limits cap them while it is in the cluster.
+ */
+export function withStoredLimits(
+  settings: Settings,
+  { options, cluster }: Pick<LimitsFile, 'options' | 'cluster'>,
+): Settings {
+  const own = { ...settings, ...resourcesOf({ ...options, ...settings.ownLimits }) };
+  if (cluster === undefined || settings.peering === undefined) return own;
+  const { threads = Infinity, ramBytes = Infinity } = parseLimits(cluster.options);
+  return {
+    ...own,
+    threads: Math.min(own.threads, threads),
+    ramBytes: Math.min(own.ramBytes, ramBytes),
+    ramBytesMax: own.ramBytesMax && Math.min(own.ramBytesMax, ramBytes),
+  };
 }
 
 function resourcesOf(

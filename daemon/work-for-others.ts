@@ -48,8 +48,9 @@ export async function workForOthers(
   const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
   const openOrigin = guests.worker.origin(
-    (origin, signal) => openHubOrigin(origin, settings.hub, signal, limits.bandwidth),
-    (origin, signal) => openHubOrigin(origin, withoutToken(settings.hub), signal, limits.bandwidth),
+    (origin, signal) => openHubOrigin(origin, settings.hub, signal, limits.clusterBandwidth),
+    (origin, signal) =>
+      openHubOrigin(origin, withoutToken(settings.hub), signal, limits.clusterBandwidth),
   );
   const isGuest = (): boolean => guests.worker.isGuest;
   const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin, isGuest });
@@ -63,7 +64,8 @@ export async function workForOthers(
     settings,
     hello,
     guest: guests.worker,
-    open: service.open.bind(service),
+    open: (source, options) =>
+      service.open(source, { ...options, bandwidth: limits.clusterBandwidth }),
     isBusy: () => service.runs.records.some(takesTurns),
   });
   const methods = {

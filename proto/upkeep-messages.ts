@@ -1,14 +1,17 @@
 /** What a coordinator may ask of another machine outside of runs, and the answer. Both are JSON. */
 
 import * as z from 'zod';
+import { limitsFile } from './formats/limits-file.ts';
 import { cleanRequest } from './reports/held-data.ts';
 import { pauseSeconds } from './reports/upkeep.ts';
+import { clusterOptions, limitOptions } from './requests/limit-options.ts';
 
 export const UPKEEP_PROTOCOL = '/quantd/upkeep/1';
 
 export const upkeepRequest = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('pause'), seconds: pauseSeconds }),
-  z.strictObject({ kind: z.literal('resume') }),
+  z.strictObject({ kind: z.literal('resume'), seconds: pauseSeconds }),
+  z.strictObject({ kind: z.literal('limits'), change: clusterOptions }),
   cleanRequest
     .pick({ dryRun: true, all: true, olderThanSeconds: true })
     .extend({ kind: z.literal('clean') }),
@@ -19,6 +22,12 @@ export const upkeepAnswer = z.strictObject({
   refusal: z.string().optional(),
   /** Why it is paused now. */
   pause: z.string().optional(),
+  /** The fields of `LimitsView`. */
+  mayWorkOvertime: z.literal(true).optional(),
+  overtimeEnd: z.string().optional(),
+  limits: limitOptions.optional(),
+  cluster: limitsFile.shape.cluster,
+  restarts: z.boolean().optional(),
   cleaned: z
     .strictObject({ freedBytes: z.number().min(0), staysBytes: z.number().min(0) })
     .optional(),

@@ -5,8 +5,8 @@
  */
 
 import type { Command } from 'commander';
-import type { LimitsView, PauseView } from '../../proto/reports/upkeep.ts';
-import { type LimitOptions, pickLimits } from '../../proto/requests/limit-options.ts';
+import type { LimitsRequest, LimitsView, PauseView } from '../../proto/reports/upkeep.ts';
+import { pickLimits } from '../../proto/requests/limit-options.ts';
 import type { Client } from '../client/client.ts';
 import { connectOwn, dataDirectory, findDaemon, waitForSuccessor } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
@@ -20,10 +20,12 @@ const MACHINE = 'on a coordinator: the name or fingerprint of another machine';
 export function addLimitCommands(program: Command): void {
   const limits = program
     .command('limits')
-    .description('show or change the limits that this machine remembers')
+    .description('show or change the limits that a machine remembers')
+    .argument('[machine]', `${MACHINE}, whose limits it can tighten`)
     .addHelpText('after', '\nThe value "default" removes a limit: quantd limits --hours default');
-  withShared(withGuestOptions(withLimitOptions(limits))).action(async (options) => {
-    const view = await withDaemon(options, (client) => changeLimits(client, pickLimits(options)));
+  withShared(withGuestOptions(withLimitOptions(limits))).action(async (machine, options) => {
+    const request = { machine, ...pickLimits(options) };
+    const view = await withDaemon(options, (client) => changeLimits(client, request));
     if (options.json === true) printJson({ type: 'limits', ...view });
     else print(renderLimits(view));
   });
@@ -37,18 +39,19 @@ export function addLimitCommands(program: Command): void {
     });
   withShared(program.command('resume').description('end the pause of a machine'))
     .argument('[machine]', MACHINE)
+    .option('--for <time>', 'also work outside the hours for this long, such as 3h', seconds)
     .action(async (machine, options) => {
-      const view = await ask(options, '/v1/resume', { machine });
+      const view = await ask(options, '/v1/resume', { machine, seconds: options.for });
       if (options.json === true) printJson({ type: 'resumed', ...view });
       else print(renderResumed(view));
     });
 }
 
-/** Resolves when the daemon works with the new limits. */
-export async function changeLimits(client: Client, change: LimitOptions): Promise<LimitsView> {
+/** Resolves when this machine's daemon works with the new limits. */
+export async function changeLimits(client: Client, change: LimitsRequest): Promise<LimitsView> {
   const { pid, dataDirectory: directory } = await client.status();
   const view = (await client.ask('POST', '/v1/limits', change)) as LimitsView;
-  if (view.restarts) await waitForSuccessor(directory, pid, RESTART_MS_MAX);
+  if (view.restarts && !view.isRemote) await waitForSuccessor(directory, pid, RESTART_MS_MAX);
   return view;
 }
 

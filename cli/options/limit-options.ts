@@ -14,7 +14,10 @@ export function withLimitOptions<A extends unknown[], O extends OptionValues>(
       '--gpu <on|off|index>',
       'the graphics card to compute on (default: on, but off for a guest)',
     )
-    .option('--hours <hours>', 'work only between these hours, such as 22-7')
+    .option(
+      '--hours <hours>',
+      'work only at these times, such as 22-7, or "mon-fri 22:30-7, sat-sun 0-24"',
+    )
     .option(
       '--busy <percent>',
       'pause while other programs use more than this percentage of the CPU or the graphics card (default: 50 for a guest, else 100)',

@@ -11,13 +11,22 @@ export function limitsText(limits: LimitOptions): string {
   ).join(' ');
 }
 
-export function renderLimits({ machine, limits, gpu, pause, restarts }: LimitsView): string[] {
+export function renderLimits(view: LimitsView): string[] {
+  const { machine, limits, cluster, gpu, pause, restarts, isRemote } = view;
+  const restarted = isRemote
+    ? `${machine} restarts with them, and joins the runs again`
+    : 'the daemon has restarted with them, and its runs continue';
   return [
-    `limits   ${limitsText(limits) || 'none'}`,
+    `limits   ${limitsText(limits) || 'none'}${isRemote ? ` (set by the owner of ${machine})` : ''}`,
+    ...(cluster ? [`cluster  ${limitsText(cluster.options)} (added by ${cluster.by})`] : []),
     ...(isOffAfterMismatch(gpu) ? [`gpu      off: ${gpu.why}`, `  hint: ${gpu.hint}`] : []),
-    ...(pause === undefined ? [] : [`${machine} is paused ${pause}`]),
-    ...(restarts ? ['the daemon has restarted with them, and its runs continue'] : []),
+    ...(pause === undefined ? renderOvertime(view) : [`${machine} is paused ${pause}`]),
+    ...(restarts ? [restarted] : []),
   ];
+}
+
+function renderOvertime({ machine, overtimeEnd }: PauseView): string[] {
+  return overtimeEnd === undefined ? [] : [`${machine} ignores its hours until ${overtimeEnd}`];
 }
 
 /** @param named the machine as the command names it */
@@ -26,10 +35,15 @@ export function renderPaused({ machine, pause }: PauseView, named: string | unde
   return [`${machine} is paused ${pause}`, `To end the pause: ${resume}`];
 }
 
-export function renderResumed({ machine, pause }: PauseView): string[] {
-  if (pause === undefined) return [`${machine} works again`];
-  return [
-    `${machine} is still paused ${pause}`,
-    `Only its owner can change that, on ${machine}: quantd resume ends a pause, and quantd limits changes a limit.`,
-  ];
+export function renderResumed(view: PauseView): string[] {
+  const { machine, pause } = view;
+  if (pause === undefined) return [`${machine} works again`, ...renderOvertime(view)];
+  return [`${machine} is still paused ${pause}`, wayOutText(view)];
+}
+
+function wayOutText({ machine, isRemote, mayWorkOvertime }: PauseView): string {
+  if (mayWorkOvertime)
+    return `To work now anyway: quantd resume ${isRemote ? `${shellWord(machine)} ` : ''}--for 3h`;
+  if (!isRemote) return 'quantd limits shows its limits, and changes them.';
+  return `Only its owner can end a pause or loosen a limit that they have set, on ${machine}: quantd resume --for 3h. To see its limits: quantd limits ${shellWord(machine)}`;
 }

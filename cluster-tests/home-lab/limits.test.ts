@@ -59,6 +59,35 @@ test('a member keeps its hours and threads over restarts, and takes new ones whi
   expect(unmet.stderr).toContain('--threads 2 does not apply');
 });
 
+test("the coordinator tightens a member's limits, and only the owner loosens their own", async () => {
+  const nas = await lab.up('boss');
+  const hours = otherHours();
+  const desk = await lab.join(nas, 'tower', '--hours', hours);
+  await untilMember(nas, { pause: `outside its hours (${hours})` });
+  const refusal = async (...args: string[]) => (await runQuantd(['limits', ...args], nas)).stderr;
+  expect(await typeOn(nas, 'limits', 'tower')).toContain(`--threads 1 --hours ${hours} (set by`);
+  expect(await refusal('tower', '--threads', '2')).toContain('is up to its owner');
+  expect(await refusal('tower', '--auto-upgrade', 'on')).toContain("only a machine's owner");
+  expect((await runQuantd(['limits', 'boss'], desk)).stderr).toContain('QD-8601');
+  expect(await typeOn(nas, 'limits', 'tower', '--hours', 'default')).toContain('is paused');
+  expect(await typeOn(nas, 'resume', 'tower', '--for', '3h')).toContain('Only its owner');
+  expect(await typeOn(desk, 'resume')).toContain('quantd resume --for 3h');
+  expect(await typeOn(desk, 'resume', '--for', '3h')).toContain('ignores its hours until');
+
+  await typeOn(desk, 'limits', '--hours', 'default');
+  const tighter = ['--threads', '0', '--disk', '1MiB', '--hours', hours];
+  expect(await typeOn(nas, 'limits', 'tower', ...tighter)).toContain('restarts with them');
+  const pause = `outside the hours that boss has set (${hours})`;
+  await untilMember(nas, { isConnected: true, pause, threads: 0, diskBytes: 2 ** 20 });
+  expect(await typeOn(nas, 'resume', 'tower', '--for', '1h')).toContain('tower works again');
+  expect(await typeOn(desk, 'limits', '--threads', '1')).toContain(
+    `cluster  --disk 1MiB --hours ${hours} (added by boss)`,
+  );
+  await untilMember(nas, { isConnected: true, threads: 1 });
+  await typeOn(desk, 'leave');
+  expect(await typeOn(desk, 'limits')).toBe('limits   --threads 1\n');
+});
+
 test('a machine without a cluster waits for its hours, also while its daemon restarts, unless a run has --now', async () => {
   const machine = { data: at('alone') };
   await typeOn(machine, 'limits', '--hours', otherHours());

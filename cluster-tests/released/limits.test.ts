@@ -29,7 +29,7 @@ test('limits of version 1 open, and are written as version 2 with the next chang
   const kept = new Map<string, Uint8Array>([['limits', Buffer.from(JSON.stringify(VERSION_1))]]);
   const written = (): unknown => JSON.parse(new TextDecoder().decode(kept.get('limits')));
   const store = await LimitStore.open(keptFiles(kept));
-  expect(store.limits).toMatchObject({ threads: 4, hours: [22, 7], gpu: undefined });
+  expect(store.limits).toMatchObject({ threads: 4, hours: { text: '22-7' }, gpu: undefined });
   expect(written()).toEqual(VERSION_1);
   await store.change({ gpu: 'off' });
   const options = { ...VERSION_1.options, gpu: 'off' };

@@ -20,10 +20,13 @@ export async function followMembership(
   /** What the owner has allowed one coordinator must not pass to the next. */
   const withdrawTrust = (kept: LimitOptions): Promise<void> => {
     const { agree = [DEFAULT_VALUE], autoUpgrade = DEFAULT_VALUE, credit = DEFAULT_VALUE } = kept;
-    return store.update({
-      options: changeLimits(store.stored.options, { agree, autoUpgrade, credit }),
-      pauses: store.stored.pauses.filter(({ by }) => by === undefined),
-    });
+    return store
+      .update({
+        options: changeLimits(store.stored.options, { agree, autoUpgrade, credit }),
+        cluster: undefined,
+        pauses: store.stored.pauses.filter(({ by }) => by === undefined),
+      })
+      .finally(() => gpu.chooseIfChanged());
   };
   let cluster = membership.state?.cluster;
   gpu.assumeRole(role());

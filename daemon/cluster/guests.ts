@@ -69,11 +69,11 @@ export class Guests {
     this.#parts = parts;
     this.worker = worker;
     this.all = new StableNetwork(membership.self);
-    const paced = withDownloadLimit(this.all, limits.bandwidth);
+    const paced = withDownloadLimit(this.all, limits.clusterBandwidth);
     this.home = partOfLinks(paced, 'home');
     const network = partOfLinks(paced, 'guests');
     const own = () => {
-      const { upload, download } = limits.store.limits;
+      const { upload, download } = limits.store.clusterSpeeds;
       return { pause: limits.pauses.why('others'), upload, download };
     };
     this.standings = { home: new Standings(this.home, own), guests: new Standings(network, own) };

@@ -88,7 +88,7 @@ export interface OpenedCluster {
 export async function openCluster(options: OpenClusterOptions): Promise<OpenedCluster> {
   const { settings, peering, kernels, sha256, clock, startNode, log } = options;
   const { dataDirectory } = settings;
-  const { store, bandwidth } = options.limits;
+  const { store, clusterBandwidth } = options.limits;
   if (peering.hasNewIdentity) await setIdentityAside(dataDirectory);
   const membership = await Membership.open({
     identity: await loadIdentity(dataDirectory),
@@ -115,7 +115,10 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     ramBytes: settings.ramBytes,
     ramBytesMax: settings.ramBytesMax,
     totalMemoryBytes: settings.totalMemoryBytes,
-    diskBytes: settings.diskBytes ?? (await halfOfFree(dataDirectory)),
+    diskBytes: Math.min(
+      settings.diskBytes ?? (await halfOfFree(dataDirectory)),
+      options.limits.store.clusterLimits.diskBytes ?? Number.POSITIVE_INFINITY,
+    ),
     bytesPerSecond: await offered(() => benchmarkSpeed(kernels, clock, cpuSeconds)),
     multiplicationsPerSecond: await offered(options.multiplicationsPerSecond),
   };
@@ -142,7 +145,8 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
       ? new PackageOffer(settings.buildDirectory, buildOf(settings), log)
       : undefined,
     kernels,
-    uploadPace: () => (store.limits.upload === undefined ? undefined : bandwidth.upload),
+    uploadPace: () =>
+      store.clusterSpeeds.upload === undefined ? undefined : clusterBandwidth.upload,
     log,
     complain,
   });

@@ -16,6 +16,17 @@ export function openBandwidth(
   };
 }
 
+/** Keeps to both limits. */
+export function combineBandwidths(first: Bandwidth, second: Bandwidth): Bandwidth {
+  const combine =
+    (direction: keyof Bandwidth): Pace =>
+    async (bytes, signal) => {
+      await first[direction](bytes, signal);
+      await second[direction](bytes, signal);
+    };
+  return { upload: combine('upload'), download: combine('download') };
+}
+
 /** Each part waits until those before it would have been sent. */
 function openPace(clock: Clock, bytesPerSecond: () => number | undefined): Pace {
   let freeMs = Number.NEGATIVE_INFINITY;

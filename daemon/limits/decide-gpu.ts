@@ -5,7 +5,7 @@ import type { GpuDecision } from '../../proto/reports/upkeep.ts';
 import { parseLimits } from '../../proto/requests/limit-options.ts';
 
 export function decideGpu(
-  { options, gpuMismatch }: Pick<LimitsFile, 'options' | 'gpuMismatch'>,
+  { options, cluster, gpuMismatch }: Pick<LimitsFile, 'options' | 'cluster' | 'gpuMismatch'>,
   isGuest: boolean,
 ): GpuDecision {
   const { gpu } = parseLimits(options);
@@ -15,8 +15,8 @@ export function decideGpu(
     const why = `on ${day}, ${gpuMismatch.why}`;
     return { choice: 'off', cause: 'mismatch', why, hint: `to try it again: ${command}` };
   }
-  if (gpu === 'off') {
-    const why = 'this machine has the limit --gpu off';
+  if (gpu === 'off' || cluster?.options.gpu === 'off') {
+    const why = `${gpu === 'off' ? 'this machine has' : `${cluster?.by} has set`} the limit --gpu off`;
     return { choice: 'off', cause: 'limit', why, hint: `to use it: ${command}` };
   }
   if (gpu === undefined && isGuest) {

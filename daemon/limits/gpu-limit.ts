@@ -41,7 +41,9 @@ export class GpuLimit {
     const { options, gpuMismatch } = this.#store.stored;
     // The option of one command neither ends a mismatch nor belongs in the hint about it.
     const gpu = gpuMismatch === undefined ? this.#ownOption : undefined;
-    return decideGpu({ options: changeLimits(options, { gpu }), gpuMismatch }, this.#mayBeGuest());
+    const cluster = this.#peering && this.#store.stored.cluster;
+    const limits = { options: changeLimits(options, { gpu }), cluster, gpuMismatch };
+    return decideGpu(limits, this.#mayBeGuest());
   }
 
   /** Call it once, with a card that is still off. */
@@ -60,12 +62,12 @@ export class GpuLimit {
     this.#pauses.changes.add(() => {
       if (this.#pauses.why('others') !== undefined) gpu.release();
     });
-    this.#chooseIfChanged();
+    this.chooseIfChanged();
   }
 
   assumeRole(role: Role): void {
     this.#role = role;
-    this.#chooseIfChanged();
+    this.chooseIfChanged();
   }
 
   /** A machine that has not read its membership, or is still joining, does not know that yet. */
@@ -77,7 +79,7 @@ export class GpuLimit {
 
   async #rememberMismatch(why: string, log: Pick<Log, 'write'>): Promise<void> {
     const written = this.#store.update({ gpuMismatch: { why, atMs: this.#date().getTime() } });
-    this.#chooseIfChanged();
+    this.chooseIfChanged();
     // A full disk must not end the run that waits for this.
     await written.catch((error: unknown) => {
       log.write('warn', `the card stays off only until the next restart: ${reasonOf(error)}`);
@@ -85,7 +87,7 @@ export class GpuLimit {
   }
 
   /** Every choice lets a faulty card try again, so only the owner may repeat one. */
-  #chooseIfChanged(): void {
+  chooseIfChanged(): void {
     if (this.decision.choice !== this.#chosen) this.#choose();
   }
 

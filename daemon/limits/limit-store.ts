@@ -9,7 +9,10 @@ import {
   type LimitsFile,
 } from '../../proto/formats/limits-file.ts';
 import {
+  CLUSTER_NAMES,
+  type ClusterOptions,
   changeLimits,
+  DEFAULT_VALUE,
   type LimitOptions,
   type Limits,
   parseLimits,
@@ -42,12 +45,14 @@ export class LimitStore {
   readonly #writing = new Mutex();
   #stored: LimitsFile;
   #limits: Limits;
+  #clusterLimits: Limits;
   #writtenDownloadBytes = 0;
 
   private constructor(files: Files, stored: LimitsFile) {
     this.#files = files;
     this.#stored = stored;
     this.#limits = parseLimits(stored.options);
+    this.#clusterLimits = parseLimits(stored.cluster?.options ?? {});
   }
 
   /** @throws FaultError if the file is damaged, since the machine would otherwise work without its limits */
@@ -71,8 +76,46 @@ export class LimitStore {
     return this.#stored;
   }
 
+  /** The owner's. */
   get limits(): Limits {
     return this.#limits;
+  }
+
+  /** What coordinators have added. */
+  get clusterLimits(): Limits {
+    return this.#clusterLimits;
+  }
+
+  /** The speeds to other machines, which keep to both kinds of limits. */
+  get clusterSpeeds(): Pick<Limits, 'upload' | 'download'> {
+    const lower = (a?: number, b?: number) => (a && b ? Math.min(a, b) : (a ?? b));
+    return {
+      upload: lower(this.#limits.upload, this.#clusterLimits.upload),
+      download: lower(this.#limits.download, this.#clusterLimits.download),
+    };
+  }
+
+  /** @param by the coordinator's name */
+  async changeForCluster(change: ClusterOptions, by: string): Promise<void> {
+    const options = changeLimits(this.#stored.cluster?.options ?? {}, change);
+    const overtime = { ...this.#stored.overtime };
+    if (change.hours !== undefined) delete overtime.cluster;
+    const isEmpty = Object.keys(options).length === 0;
+    await this.update({ cluster: isEmpty ? undefined : { by, options }, overtime });
+  }
+
+  /**
+   * As `change`, but the owner has the last word: a limit that they name replaces the coordinator's too, and new
+   * hours end `resume --for`.
+   */
+  async overrule(change: LimitOptions): Promise<void> {
+    await this.change(change);
+    const { cluster, overtime } = this.#stored;
+    if (change.hours !== undefined && overtime) await this.update({ overtime: undefined });
+    const named = CLUSTER_NAMES.filter((name) => change[name] && cluster?.options[name]);
+    if (cluster === undefined || named.length === 0) return;
+    const removed = Object.fromEntries(named.map((name) => [name, DEFAULT_VALUE]));
+    await this.changeForCluster(removed, cluster.by);
   }
 
   /** @throws FaultError for an invalid value, and then changes nothing */
@@ -95,6 +138,7 @@ export class LimitStore {
   /** The change takes effect at once, also if the disk refuses it. */
   async update(change: Partial<LimitsFile>): Promise<void> {
     if (change.options !== undefined) this.#limits = parseLimits(change.options);
+    if ('cluster' in change) this.#clusterLimits = parseLimits(change.cluster?.options ?? {});
     this.#stored = { ...this.#stored, ...change };
     this.changes.notify();
     await this.#write();

@@ -3,7 +3,7 @@
 import { openDurableFiles } from '../adapters/disk/durable-files.ts';
 import type { Bandwidth } from '../ports/bandwidth.ts';
 import type { Clock } from '../ports/index.ts';
-import { openBandwidth } from './bandwidth.ts';
+import { combineBandwidths, openBandwidth } from './bandwidth.ts';
 import { openConditions } from './conditions.ts';
 import { GpuLimit } from './gpu-limit.ts';
 import { LimitStore } from './limit-store.ts';
@@ -12,7 +12,10 @@ import { Pauses } from './pauses.ts';
 export interface MachineLimits {
   readonly store: LimitStore;
   readonly pauses: Pauses;
+  /** For this machine's own runs. */
   readonly bandwidth: Bandwidth;
+  /** For the cluster's work, which also keeps to a coordinator's limits. */
+  readonly clusterBandwidth: Bandwidth;
   readonly gpu: GpuLimit;
 }
 
@@ -23,5 +26,8 @@ export async function openLimits(dataDirectory: string, clock: Clock): Promise<M
   const date = (): Date => new Date();
   const pauses = new Pauses({ store, conditions, clock, date });
   const gpu = new GpuLimit(store, pauses, date);
-  return { store, pauses, gpu, bandwidth: openBandwidth(clock, () => store.limits) };
+  const bandwidth = openBandwidth(clock, () => store.limits);
+  const tightened = openBandwidth(clock, () => store.clusterLimits);
+  const clusterBandwidth = combineBandwidths(bandwidth, tightened);
+  return { store, pauses, gpu, bandwidth, clusterBandwidth };
 }

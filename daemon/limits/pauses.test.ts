@@ -12,6 +12,7 @@ import { isDischarging } from '../adapters/system/linux.ts';
 import { openBandwidth } from './bandwidth.ts';
 import { LimitStore } from './limit-store.ts';
 import { Pauses } from './pauses.ts';
+import { whyLooser } from './tighten.ts';
 
 const HOUR_MS = 3_600_000;
 const NAS = { peer: 'peer-of-nas', name: 'nas' };
@@ -46,6 +47,12 @@ test.each([
   ['22-2', [10, 11, 12, 13]],
   ['13-15', [1, 2]],
   ['23-24', [11]],
+  ['13:30-14:30', [2]],
+  ['13-14, 23-1', [1, 11, 12]],
+  // The day is a Tuesday.
+  ['mon 13-15, Tuesday 23-2', [11, 12, 13]],
+  ['wed-mon 0-24', [12, 13, 14]],
+  ['sat,tue 13-14 15-16, wed 1-2', [1, 3, 13]],
 ])('a machine with --hours %s works %j hours after noon', async (hours, expected) => {
   const { world, pauses } = await openMachine({ hours });
   const working = [];
@@ -53,6 +60,61 @@ test.each([
   for (let hour = 0; hour < 15; hour++, await world.pass(HOUR_MS))
     if (pauses.why('others') === undefined) working.push(hour);
   expect(working).toEqual(expected);
+});
+
+test.each([
+  '',
+  'sat',
+  '22-7 sat',
+  '7:60-9',
+  '7:5-9',
+  '24-1',
+  '1-24:01',
+  '7-7:00',
+  'mo 1-2',
+  'mon-tue-wed 1-2',
+])('--hours %j is refused', (hours) =>
+  expect(() => parseLimits({ hours })).toThrow('an option has an invalid value'),
+);
+
+test("resume --for sets aside the owner's hours only for the owner, and outlasts a restart", async () => {
+  const kept = new Map<string, Uint8Array>();
+  const { world, pauses, stopped } = await openMachine({ hours: '22-7' }, 'member', kept);
+  await pauses.resume(NAS.peer, 3600);
+  expect(stopped()).toEqual(['others', 'queued']);
+  await pauses.resume(undefined, 3600);
+  expect([stopped(), pauses.overtimeEnd]).toEqual([[], '13:00']);
+  expect((await openMachine({}, 'member', kept)).stopped()).toEqual([]);
+  await world.pass(HOUR_MS + 11_000);
+  expect(stopped()).toEqual(['others', 'queued']);
+});
+
+test.each([{ hours: '22-7' }, { busy: '30' }, { battery: 'pause' }])(
+  "a coordinator's %j stops only the cluster's work, until the owner overrules it",
+  async (change) => {
+    const own = { hours: '0-24', busy: '90', battery: 'work' };
+    const { world, store, now, stopped } = await openMachine(own);
+    Object.assign(now, { isOnBattery: true, othersShare: 0.5 });
+    await store.changeForCluster(change, NAS.name);
+    await world.pass(11_000);
+    expect(stopped()).toEqual(['others']);
+    await store.overrule(own);
+    expect([stopped(), store.stored.cluster]).toEqual([[], undefined]);
+  },
+);
+
+test.each([
+  [{ threads: '4' }, { threads: '5' }, { threads: '0' }],
+  [{ ram: '1GiB' }, { ram: '2GiB' }, { ram: '1000MiB' }],
+  [{ disk: '1GiB' }, { disk: '2GiB' }, { disk: 'default' }],
+  [{}, { gpu: 'on' }, { gpu: 'off' }],
+  [{ hours: 'mon 22-7' }, { hours: 'mon 6-22' }, { hours: 'tue 6-22' }],
+  [{ busy: '30' }, { busy: '31' }, { busy: '30' }],
+  [{}, { battery: 'work' }, { battery: 'pause' }],
+  [{ upload: '2Mbit' }, { upload: '3Mbit' }, { download: '3Mbit' }],
+])("with the owner's %j, a coordinator may not set %j, but %j", (own, looser, tighter) => {
+  expect(whyLooser(looser, own)).toContain('is up to its owner');
+  expect(whyLooser(tighter, own)).toBe(undefined);
 });
 
 test.each([

@@ -4,7 +4,8 @@
  *   quantd pause, the limits, the conditions every ten seconds ──▶ why(work)
  */
 
-import type { StoredPause } from '../../proto/formats/limits-file.ts';
+import type { LimitsFile, StoredPause } from '../../proto/formats/limits-file.ts';
+import { type Hours, isWithin } from '../../proto/requests/hours.ts';
 import { systemFault, systemFaults } from '../../proto/system-faults.ts';
 import type { Gpu } from '../ports/gpu.ts';
 import type { Clock } from '../ports/index.ts';
@@ -93,19 +94,48 @@ export class Pauses {
   pause(by: StoredPause['by'], seconds: number | undefined): Promise<void> {
     const untilMs = seconds && this.#parts.date().getTime() + 1000 * seconds;
     const others = this.#lasting().filter((pause) => pause.by?.peer !== by?.peer);
-    return this.#store([...others, { by, untilMs }]);
+    return this.#store({ pauses: [...others, { by, untilMs }] });
   }
 
-  /** @param peer a coordinator, which lifts only its own pause; undefined for the owner, who lifts all */
-  resume(peer: string | undefined): Promise<void> {
+  /**
+   * @param peer a coordinator, which lifts only its own pause; undefined for the owner, who lifts all
+   * @param seconds for this long, the machine also works outside the hours: a coordinator's, or for the owner all
+   */
+  resume(peer: string | undefined, seconds?: number): Promise<void> {
     if (peer === undefined) this.#fullDisk = undefined;
     const pauses = this.#lasting().filter(({ by }) => peer !== undefined && by?.peer !== peer);
-    return this.#store(pauses);
+    if (seconds === undefined) return this.#store({ pauses });
+    const untilMs = this.#parts.date().getTime() + 1000 * seconds;
+    const { overtime } = this.#parts.store.stored;
+    return this.#store({
+      pauses,
+      overtime: { ...overtime, [peer ? 'cluster' : 'owner']: untilMs },
+    });
+  }
+
+  /** Whose hours stop the machine now; the owner's if both do. */
+  get closedHours(): 'owner' | 'cluster' | undefined {
+    const { stored, limits, clusterLimits } = this.#parts.store;
+    const { owner = 0, cluster = 0 } = stored.overtime ?? {};
+    const now = this.#parts.date();
+    const isClosed = (hours: Hours | undefined, overtimeMs: number): boolean =>
+      hours !== undefined && !isWithin(hours, now) && overtimeMs <= now.getTime();
+    if (isClosed(limits.hours, owner)) return 'owner';
+    return isClosed(clusterLimits.hours, Math.max(owner, cluster)) ? 'cluster' : undefined;
+  }
+
+  /** The time at which `resume --for` ends, as text; undefined if it sets no hours aside. */
+  get overtimeEnd(): string | undefined {
+    const { stored, limits, clusterLimits } = this.#parts.store;
+    const now = this.#parts.date();
+    const { owner = 0, cluster = 0 } = stored.overtime ?? {};
+    const untilMs = limits.hours ? owner : clusterLimits.hours ? Math.max(owner, cluster) : 0;
+    return untilMs > now.getTime() ? timeText(new Date(untilMs), now) : undefined;
   }
 
   /** A machine whose disk is full must still obey. It then forgets the change when it restarts. */
-  async #store(pauses: StoredPause[]): Promise<void> {
-    await this.#parts.store.update({ pauses }).catch((error: unknown) => {
+  async #store(change: Partial<LimitsFile>): Promise<void> {
+    await this.#parts.store.update(change).catch((error: unknown) => {
       if (systemFault(error)?.kind !== systemFaults.diskFull) throw error;
     });
   }
@@ -192,18 +222,25 @@ export class Pauses {
     return this.#parts.store.stored.pauses.filter(({ untilMs = Infinity }) => untilMs > nowMs);
   }
 
-  /** A limit that the owner has set also holds for the machine's own runs, and a default does not. */
+  /** A limit that the owner has set also holds for the machine's own runs. A default or a coordinator's does not. */
   #limitPauses(now: Date): Pause[] {
-    const { hours, busyShare, dailyDownloadBytes } = this.#parts.store.limits;
+    const { limits, clusterLimits, stored } = this.#parts.store;
+    const { hours, busyShare = 1, dailyDownloadBytes } = limits;
     const pauses: Pause[] = [];
-    if (hours !== undefined && !isWithin(hours, now.getHours()))
-      pauses.push({ why: `outside its hours (${hours.join('-')})`, reach: 'queued' });
+    const { closedHours } = this;
+    if (closedHours === 'owner')
+      pauses.push({ why: `outside its hours (${hours?.text})`, reach: 'queued' });
+    if (closedHours === 'cluster') {
+      const why = `outside the hours that ${stored.cluster?.by} has set (${clusterLimits.hours?.text})`;
+      pauses.push({ why, reach: 'others' });
+    }
     const batteryReach = this.#batteryReach();
     if (this.#isOnBattery && batteryReach !== undefined)
       pauses.push({ why: 'on battery', reach: batteryReach });
-    if (this.#loads.some(({ cpu, gpu }) => Math.max(cpu, gpu) > this.#busyShare())) {
+    const load = Math.max(0, ...this.#loads.flatMap(({ cpu, gpu }) => [cpu, gpu]));
+    if (load > this.#busyShare()) {
       const why = 'while other programs keep it busy';
-      pauses.push({ why, reach: busyShare === undefined ? 'others' : 'queued' });
+      pauses.push({ why, reach: load > busyShare ? 'queued' : 'others' });
     }
     if (this.#fullDisk !== undefined)
       pauses.push({ why: 'while its disk is full', reach: 'others' });
@@ -213,12 +250,15 @@ export class Pauses {
   }
 
   #busyShare(): number {
-    return this.#parts.store.limits.busyShare ?? (this.#role === 'guest' ? GUEST_BUSY_SHARE : 1);
+    const { limits, clusterLimits } = this.#parts.store;
+    const own = limits.busyShare ?? (this.#role === 'guest' ? GUEST_BUSY_SHARE : 1);
+    return Math.min(own, clusterLimits.busyShare ?? 1);
   }
 
   #batteryReach(): WorkKind | undefined {
     const { battery } = this.#parts.store.limits;
     if (battery === 'pause') return 'queued';
+    if (this.#parts.store.clusterLimits.battery === 'pause') return 'others';
     return battery === undefined && this.#role !== undefined ? 'others' : undefined;
   }
 }
@@ -226,10 +266,6 @@ export class Pauses {
 function askedPause({ by, untilMs }: StoredPause, now: Date): Pause {
   const until = untilMs === undefined ? '' : ` until ${timeText(new Date(untilMs), now)}`;
   return { why: `by ${by?.name ?? 'its owner'}${until}`, reach: by ? 'others' : 'now' };
-}
-
-function isWithin([from, to]: readonly [number, number], hour: number): boolean {
-  return from < to ? hour >= from && hour < to : hour >= from || hour < to;
 }
 
 // Swedish dates have the form of ISO 8601.

@@ -7,7 +7,7 @@ export const upkeepFaults = inArea('cluster', {
   notCoordinator: {
     code: 'QD-8601',
     exit: exitCodes.usage,
-    what: 'only a coordinator can pause or clean other machines',
+    what: 'only a coordinator can pause, limit or clean other machines',
     hint: 'run the command on the coordinator, or on that machine itself; quantd peers lists them',
   },
   noSuchMachine: {

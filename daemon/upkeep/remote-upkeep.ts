@@ -1,5 +1,5 @@
 /**
- * Both ends of what a coordinator may ask of another machine: to pause, to resume, and to clean its data directory.
+ * Both ends of what a coordinator may ask of another machine: to pause, to resume, to tighten its limits, and to clean its data directory.
  *
  *   a request as JSON ──▶ the other machine, which checks the sender's role ──▶ an answer as JSON
  *
@@ -25,12 +25,13 @@ import {
 import type { Cluster } from '../cluster/cluster.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { cleanName } from '../core/membership/names.ts';
-import type { Pauses } from '../limits/pauses.ts';
 import { upkeepFaults } from './faults.ts';
+import type { OwnLimits } from './own-limits.ts';
 
 // Deleting many gigabytes from a slow disk takes a while.
 const ANSWER_MS_MAX = 120_000;
-const TEXT_MAX = 200;
+// A pause may quote a whole value of --hours.
+const TEXT_MAX = 400;
 
 export interface NamedMachine {
   readonly peer: PeerId;
@@ -42,7 +43,7 @@ export interface NamedMachine {
 
 interface RemoteParts {
   readonly cluster: Cluster;
-  readonly pauses: Pauses;
+  readonly own: OwnLimits;
   /** Leaves alone everything outside the data directory. */
   readonly cleanData: (request: CleanRequest) => Promise<CleanReport>;
 }
@@ -97,16 +98,16 @@ export class RemoteUpkeep {
     if (!cluster.isCoordinator) throw new FaultError(upkeepFaults.notCoordinator);
     if (!isConnected) throw new FaultError(upkeepFaults.offline, { why: name });
     const signal = AbortSignal.timeout(ANSWER_MS_MAX);
-    const { refusal, pause, ...answer } = await cluster.requests
+    const { refusal, ...answer } = await cluster.requests
       .ask(peer, UPKEEP_PROTOCOL, Buffer.from(JSON.stringify(request)), signal)
-      .then((bytes) => upkeepAnswer.parse(decodeJson(bytes)))
+      .then((bytes) => upkeepAnswer.parse(decodeJson(bytes, cleanText)))
       .catch((error: unknown): UpkeepAnswer => ({ refusal: reasonOf(error) }));
-    if (refusal === undefined) return { ...answer, pause: pause && cleanName(pause, TEXT_MAX) };
+    if (refusal === undefined) return answer;
     throw new FaultError(upkeepFaults.refused, { why: `${name}: ${cleanName(refusal, TEXT_MAX)}` });
   }
 
   async #answer(peer: PeerId, bytes: Uint8Array): Promise<UpkeepAnswer> {
-    const { cluster, pauses, cleanData } = this.#parts;
+    const { cluster, own, cleanData } = this.#parts;
     const { members, visit } = cluster.view();
     const sender = members.find((member) => member.peer === peer);
     if (sender?.role !== 'coordinator') throw new Error('it takes orders only from a coordinator');
@@ -116,12 +117,19 @@ export class RemoteUpkeep {
       const { freed, stays } = await cleanData({ ...request, forOthers: false, cluster: false });
       return { cleaned: { freedBytes: bytesHeld(freed), staysBytes: bytesHeld(stays) } };
     }
-    if (request.kind === 'pause') await pauses.pause({ peer, name: sender.name }, request.seconds);
-    else await pauses.resume(peer);
-    return { pause: pauses.why('others') };
+    const by = { peer, name: sender.name };
+    if (request.kind === 'pause') return await own.pause(by, request.seconds);
+    if (request.kind === 'resume') return await own.resume(by, request.seconds);
+    if (visit !== undefined) throw new Error("a guest's limits are its own");
+    return await own.tighten(request.change, sender.name);
   }
 }
 
-function decodeJson(bytes: Uint8Array): unknown {
-  return JSON.parse(new TextDecoder().decode(bytes));
+function decodeJson(bytes: Uint8Array, reviver?: typeof cleanText): unknown {
+  return JSON.parse(new TextDecoder().decode(bytes), reviver);
+}
+
+/** Every text of an answer may be printed. */
+function cleanText(_key: string, value: unknown): unknown {
+  return typeof value === 'string' ? cleanName(value, TEXT_MAX) : value;
 }

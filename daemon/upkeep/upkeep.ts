@@ -3,16 +3,26 @@
 import { FaultError } from '../../proto/fault.ts';
 import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
 import type {
+  LimitsRequest,
   LimitsView,
   LocalUpkeep,
   PauseRequest,
   PauseView,
   Upgraded,
 } from '../../proto/reports/upkeep.ts';
-import { type LimitOptions, RESOURCE_NAMES } from '../../proto/requests/limit-options.ts';
-import type { UpkeepRequest } from '../../proto/upkeep-messages.ts';
+import {
+  CLUSTER_NAMES,
+  changeLimits,
+  flagOf,
+  LIMIT_NAMES,
+  type LimitOptions,
+  optionFaults,
+  parseLimits,
+} from '../../proto/requests/limit-options.ts';
+import type { UpkeepAnswer, UpkeepRequest } from '../../proto/upkeep-messages.ts';
 import { apiFaults } from '../adapters/api/api-faults.ts';
 import type { Cluster } from '../cluster/cluster.ts';
+import { OwnLimits } from './own-limits.ts';
 import { RemoteUpkeep } from './remote-upkeep.ts';
 import type { Storage } from './storage.ts';
 import { type UpgradeParts, Upgrades } from './upgrades.ts';
@@ -28,6 +38,7 @@ interface UpkeepParts extends Omit<UpgradeParts, 'cluster' | 'restart'> {
 
 export class Upkeep implements LocalUpkeep {
   readonly #parts: UpkeepParts;
+  readonly #own: OwnLimits;
   readonly #remote: RemoteUpkeep | undefined;
   readonly #upgrades: Upgrades | undefined;
 
@@ -36,7 +47,8 @@ export class Upkeep implements LocalUpkeep {
     const cleanData = (request: CleanRequest) => storage.cleanData(request);
     const restart = (): boolean => parts.restart('a new version');
     this.#parts = parts;
-    this.#remote = cluster && new RemoteUpkeep({ cluster, pauses: limits.pauses, cleanData });
+    this.#own = new OwnLimits(limits, () => parts.restart('new limits'));
+    this.#remote = cluster && new RemoteUpkeep({ cluster, own: this.#own, cleanData });
     this.#upgrades = cluster && new Upgrades({ ...parts, cluster, restart });
   }
 
@@ -46,31 +58,28 @@ export class Upkeep implements LocalUpkeep {
   }
 
   limits(): LimitsView {
-    const { store, gpu } = this.#parts.limits;
-    return { ...this.#ownPause(), limits: store.stored.options, gpu: gpu.decision };
+    const { settings, limits } = this.#parts;
+    return { machine: settings.name, ...this.#own.describe('owner'), gpu: limits.gpu.decision };
   }
 
-  async changeLimits(change: LimitOptions): Promise<LimitsView> {
-    const { limits, cluster, restart } = this.#parts;
-    const { store, pauses } = limits;
-    cluster?.checkLimits(change);
-    const before = store.stored.options;
-    await store.change(change);
-    await pauses.look();
-    const isResized = RESOURCE_NAMES.some((name) => before[name] !== store.stored.options[name]);
-    return { ...this.limits(), restarts: isResized && restart('new limits') };
+  async changeLimits({ machine, ...change }: LimitsRequest): Promise<LimitsView> {
+    const ask = this.#findOther(machine);
+    if (ask !== undefined) {
+      checkClusterChange(change);
+      const { limits = {}, ...answer } = await ask({ kind: 'limits', change });
+      return { ...answer, limits };
+    }
+    this.#parts.cluster?.checkLimits(change);
+    const { restarts } = await this.#own.change(change);
+    return { ...this.limits(), restarts };
   }
 
-  async pause({ machine, seconds }: PauseRequest): Promise<PauseView> {
-    const other = await this.#askOther(machine, { kind: 'pause', seconds });
-    if (other === undefined) await this.#parts.limits.pauses.pause(undefined, seconds);
-    return other ?? this.#ownPause();
+  pause(request: PauseRequest): Promise<PauseView> {
+    return this.#switch('pause', request);
   }
 
-  async resume({ machine }: Pick<PauseRequest, 'machine'>): Promise<PauseView> {
-    const other = await this.#askOther(machine, { kind: 'resume' });
-    if (other === undefined) await this.#parts.limits.pauses.resume(undefined);
-    return other ?? this.#ownPause();
+  resume(request: PauseRequest): Promise<PauseView> {
+    return this.#switch('resume', request);
   }
 
   async clean(request: CleanRequest): Promise<CleanReport> {
@@ -86,23 +95,40 @@ export class Upkeep implements LocalUpkeep {
     return await this.#upgrades.upgrade();
   }
 
-  /** Undefined if the request is for this machine. */
-  async #askOther(
-    which: string | undefined,
-    request: UpkeepRequest,
-  ): Promise<PauseView | undefined> {
+  async #switch(kind: 'pause' | 'resume', { machine, seconds }: PauseRequest): Promise<PauseView> {
+    const ask = this.#findOther(machine);
+    if (ask !== undefined) return await ask({ kind, seconds });
+    return { machine: this.#parts.settings.name, ...(await this.#own[kind](undefined, seconds)) };
+  }
+
+  /** @returns a function that asks that machine; undefined if it is this one */
+  #findOther(which: string | undefined): AskOther | undefined {
+    const remote = this.#remote;
     if (which === undefined) return undefined;
-    if (this.#remote === undefined) {
+    if (remote === undefined) {
       if (which === this.#parts.settings.name) return undefined;
       throw new FaultError(apiFaults.withoutCluster);
     }
-    const machine = this.#remote.find(which);
+    const machine = remote.find(which);
     if (machine.isSelf) return undefined;
-    const { pause } = await this.#remote.ask(machine, request);
-    return { machine: machine.name, pause };
+    return async (request) => {
+      const answer = await remote.ask(machine, request);
+      return { machine: machine.name, isRemote: true, ...answer };
+    };
   }
+}
 
-  #ownPause(): PauseView {
-    return { machine: this.#parts.settings.name, pause: this.#parts.limits.pauses.why('others') };
-  }
+type AskOther = (request: UpkeepRequest) => Promise<PauseView & UpkeepAnswer>;
+
+/** @throws FaultError for an invalid value, or an option that only a machine's owner sets */
+function checkClusterChange(change: LimitOptions): void {
+  parseLimits(changeLimits({}, change));
+  const reserved = LIMIT_NAMES.find(
+    (name) => name in change && !CLUSTER_NAMES.some((allowed) => allowed === name),
+  );
+  if (reserved === undefined) return;
+  throw new FaultError(optionFaults.badArgument, {
+    why: `only a machine's owner can set ${flagOf(reserved)}`,
+    hint: 'run the command on that machine itself',
+  });
 }

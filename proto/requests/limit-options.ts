@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { exitCodes, FaultError, type FaultKind } from '../fault.ts';
 import { nameOfAddress, parseHubName } from '../hub-name.ts';
 import { parseSize } from '../sizes.ts';
+import { type Hours, readHours } from './hours.ts';
 
 export const optionFaults = {
   badArgument: {
@@ -33,10 +34,20 @@ export const limitOptions = z.strictObject({
   dailyDownload: text.optional(),
 });
 
+/** The limits that a coordinator may tighten on a member. The others are a matter of trust, or concern only guests. */
+export const clusterOptions = limitOptions.omit({
+  autoUpgrade: true,
+  credit: true,
+  agree: true,
+  dailyDownload: true,
+});
+
+export type ClusterOptions = z.infer<typeof clusterOptions>;
 export type LimitOptions = z.infer<typeof limitOptions>;
 export type LimitName = keyof LimitOptions;
 
 export const LIMIT_NAMES = limitOptions.keyof().options;
+export const CLUSTER_NAMES = clusterOptions.keyof().options;
 /** A daemon reads these once, so it restarts when they change. */
 export const RESOURCE_NAMES = ['threads', 'ram', 'disk'] as const;
 /** These mean nothing for a trusted member. */
@@ -50,8 +61,7 @@ export interface Limits {
   readonly diskBytes: number | undefined;
   /** A number is an index of `nvidia-smi`. */
   readonly gpu: 'on' | 'off' | number | undefined;
-  /** From the first hour until the second, by the machine's own time. */
-  readonly hours: readonly [number, number] | undefined;
+  readonly hours: Hours | undefined;
   /** The share of the CPU or the graphics card that other programs may use before the machine pauses. */
   readonly busyShare: number | undefined;
   readonly battery: 'pause' | 'work' | undefined;
@@ -168,10 +178,13 @@ function parseGpu(text: string, flag: string): 'on' | 'off' | number {
   throw new FaultError(optionFaults.badArgument, { why, hint: 'nvidia-smi -L lists the cards' });
 }
 
-function parseHours(text: string, flag: string): [number, number] {
-  const [, from = Number.NaN, to = 0] = (/^(\d\d?)-(\d\d?)$/.exec(text) ?? []).map(Number);
-  if (from < 24 && to <= 24 && from !== to) return [from, to];
-  throw badOption(flag, 'is not a range of hours, such as 22-7');
+function parseHours(text: string, flag: string): Hours {
+  const hours = readHours(text);
+  if (hours !== undefined) return hours;
+  throw new FaultError(optionFaults.badArgument, {
+    why: `${flag} is not a range of hours, such as 22-7`,
+    hint: `weekdays come before their hours: ${flag} "mon-fri 22:30-7, sat-sun 0-24"`,
+  });
 }
 
 function parseShare(text: string, flag: string): number {

@@ -2,8 +2,7 @@
 
 import { Hono } from 'hono';
 import { cleanRequest } from '../../../proto/reports/held-data.ts';
-import { type LocalUpkeep, pauseRequest } from '../../../proto/reports/upkeep.ts';
-import { limitOptions } from '../../../proto/requests/limit-options.ts';
+import { type LocalUpkeep, limitsRequest, pauseRequest } from '../../../proto/reports/upkeep.ts';
 import { parseBody } from './api-faults.ts';
 
 /** Routes below /v1. */
@@ -11,7 +10,7 @@ export function upkeepRoutes(upkeep: LocalUpkeep): Hono {
   const app = new Hono();
   app.get('/limits', (context) => context.json(upkeep.limits()));
   app.post('/limits', async (context) => {
-    return context.json(await upkeep.changeLimits(await parseBody(limitOptions, context)));
+    return context.json(await upkeep.changeLimits(await parseBody(limitsRequest, context)));
   });
   app.post('/clean', async (context) => {
     return context.json(await upkeep.clean(await parseBody(cleanRequest, context)));
@@ -21,8 +20,7 @@ export function upkeepRoutes(upkeep: LocalUpkeep): Hono {
     return context.json(await upkeep.pause(await parseBody(pauseRequest, context)));
   });
   app.post('/resume', async (context) => {
-    const request = await parseBody(pauseRequest.omit({ seconds: true }), context);
-    return context.json(await upkeep.resume(request));
+    return context.json(await upkeep.resume(await parseBody(pauseRequest, context)));
   });
   return app;
 }
