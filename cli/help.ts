@@ -117,7 +117,7 @@ const commandGroups: Readonly<Record<string, Names>> = {
 const optionGroups: Readonly<Record<string, Names>> = {
   'Common options:':
     'out type best fits vram size calibration imatrix base ollama lm-studio dry-run',
-  'Quality options:': 'fits-ctx refine keep-moments steps score no-score score-chunks',
+  'Quality options:': 'fits-ctx cache-type refine keep-moments steps score no-score score-chunks',
   'Calibration options:': `chunks ctx from-chunk chat no-chat parse-special process-output ppl
     no-ppl share-calibration include-weights exclude-weights tied-output min-expert-tokens
     replicas wave`,

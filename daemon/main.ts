@@ -54,6 +54,7 @@ import {
   type OpenedCluster,
   openCluster,
 } from './cluster/open-cluster.ts';
+import { readStoredMembership } from './cluster/stored-membership.ts';
 import { cleanName } from './core/membership/names.ts';
 import { planRegisters } from './core/models/forward/registers.ts';
 import { limitHeapGrowth } from './heap.ts';
@@ -212,7 +213,11 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   await storage.start();
   const overviews = new Overviews({
     ...{ settings, clock, service, usage, leaving, cluster: opened?.cluster },
-    pause: () => limits.pauses.why('others'),
+    pause: (work) => limits.pauses.why(work),
+    // A damaged cluster state must not keep this machine from its own runs; `up` and `join` report it.
+    storedMembership: opened
+      ? undefined
+      : await readStoredMembership(settings.dataDirectory).catch(() => undefined),
     diskBytes: () => storage.heldBytes,
     helped: () => helps().map(({ machine }) => machine),
   });

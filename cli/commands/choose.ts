@@ -21,7 +21,13 @@ import { connect } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
 import { memorySize } from '../options/option-values.ts';
 import { withShared } from '../options/shared-options.ts';
-import { contextTokens, gpuOf, VRAM_HELP } from '../options/size-options.ts';
+import {
+  cacheOf,
+  cacheTypeOption,
+  contextTokens,
+  gpuOf,
+  VRAM_HELP,
+} from '../options/size-options.ts';
 import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
 import { programName } from '../program-name.ts';
 import { resolve } from '../system/paths.ts';
@@ -44,6 +50,7 @@ export function addChooseCommand(program: Command): void {
       'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
     )
+    .addOption(cacheTypeOption())
     .option('--no-times', 'answer sooner, without estimating how long each command takes')
     .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
   withShared(withBaseOption(withHubOptions(command))).action(async (source, options) => {
@@ -52,7 +59,7 @@ export function addChooseCommand(program: Command): void {
     const gpu = gpuOf(options);
     const computer = gpu ? undefined : ((await client.ask('GET', '/v1/computer')) as Computer);
     const fitsBytes = options.fits ?? computer?.usableBytes ?? 0;
-    const memory = gpu ?? { fitsBytes, context: options.fitsCtx };
+    const memory = gpu ?? { fitsBytes, ...cacheOf(options) };
     const request = {
       ...fields,
       ...memory,
@@ -95,18 +102,18 @@ function withCommands(
   computer: Computer | undefined,
   { program, model, context }: TypedWords,
 ): Choice {
-  const { best, mix, recommended, recommendedMix, gpu } = report;
+  const { best, mix, recommended, recommendedMix, onCard, onCardMix, gpu, cacheType } = report;
   const command = (name: string, options: OutputOptions): string =>
     [program, name, ...model, ...outputArguments(options)].join(' ');
   const quantize = (options: OutputOptions): string => `${command('quantize', options)} --out .`;
   const makeType = ({ ftype, isSource }: ChosenType, memory: OutputOptions): string | undefined =>
     isSource ? undefined : quantize({ ...quickOptions(report, ftype), ...memory });
   const card = cardOptions(report, context);
-  const beside = { fitsBytes: computer?.usableBytes, context };
+  const beside = { fitsBytes: computer?.usableBytes, context, cacheType };
   const neededRamBytes = gpu?.neededRamGb && gpu.neededRamGb * 1024 ** 3;
   return {
     ...report,
-    best: best && { ...best, make: makeType(best, { context }) },
+    best: best && { ...best, make: makeType(best, { context, cacheType }) },
     mix: mix && { ...mix, make: quantize(fillingOptions(report, context)) },
     recommended: recommended && { ...recommended, make: makeType(recommended, card) },
     recommendedMix: recommended &&
@@ -114,6 +121,8 @@ function withCommands(
         ...recommendedMix,
         make: quantize(sizedOptions(report, recommended.ftype, context)),
       },
+    onCard: onCard && { ...onCard, make: makeType(onCard, card) },
+    onCardMix: onCardMix && { ...onCardMix, make: quantize({ ...card, best: true }) },
     withMoreRam: neededRamBytes
       ? command('choose', { ...card, fitsBytes: neededRamBytes })
       : undefined,

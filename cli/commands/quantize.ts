@@ -40,7 +40,7 @@ import {
   withGroup,
   withQueueOptions,
 } from '../options/shared-options.ts';
-import { listGpus, sizesOf, withSizeOptions } from '../options/size-options.ts';
+import { cacheOf, listGpus, sizesOf, withSizeOptions } from '../options/size-options.ts';
 import {
   matrixFile,
   sourceFields,
@@ -114,13 +114,13 @@ export function addPlanCommand(program: Command): void {
   );
 }
 
-/** Beside types alone, `--fits-ctx` is the context of the llama.cpp command that the run prints. */
+/** Beside types alone, `--fits-ctx` and `--cache-type` are for the llama.cpp command that the run prints. */
 function fieldsWithContext(...[source, options, command]: Parameters<typeof recipeFields>) {
-  const { type, fits, vram, fitsCtx: context } = options;
-  if (context === undefined || type.length === 0 || (fits ?? vram) !== undefined)
+  const { fitsCtx, cacheType, ...others } = options;
+  const { type, fits, vram } = options;
+  if ((fitsCtx ?? cacheType) === undefined || type.length === 0 || (fits ?? vram) !== undefined)
     return recipeFields(source, options, command);
-  const { fitsCtx: _, ...others } = options;
-  return { ...recipeFields(source, others, command), context };
+  return { ...recipeFields(source, others, command), ...cacheOf(options) };
 }
 
 export function quantizeRequest(

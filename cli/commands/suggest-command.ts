@@ -23,6 +23,7 @@ const otherNames: ReadonlyMap<string, string> = new Map(
     // Most commands have options with these names, which come first.
     '--fits': '--ram --memory',
     '--fits-ctx': '--ctx --context',
+    '--cache-type': '-ctk -ctv --cache-type-k --cache-type-v --kv-cache-type',
     SOURCE: '-m -i --model --source --input',
     // quantd decides by itself which layers run on a graphics card.
     '': '-ngl --gpu-layers --n-gpu-layers',

@@ -1,6 +1,7 @@
 /** Options for the target size of a mix, and the memory that a file must fit in. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type CacheType, cacheType } from '../../proto/requests/cache-types.ts';
 import type { GpuMemory, QuantizeRequest } from '../../proto/requests/requests.ts';
 import { parseSize } from '../../proto/sizes.ts';
 import { memorySize, wholeNumber } from './option-values.ts';
@@ -30,12 +31,27 @@ export function withSizeOptions(command: Command) {
       'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
     )
+    .addOption(cacheTypeOption())
     .option('--target-size <size>', 'alias for --size, in steps of 1024, such as 4g', targetSize)
     .addOption(
       new Option('--target-bpw <bits>', 'like --size, in bits per weight')
         .argParser(targetBits)
         .conflicts('targetSize'),
     );
+}
+
+export function cacheTypeOption() {
+  return new Option(
+    '--cache-type <type>',
+    'type of the KV cache that must fit: f16, q8_0 or q4_0 (default: f16)',
+  ).argParser(parseCacheType);
+}
+
+export function parseCacheType(text: string): CacheType | 'f16' {
+  const name = text.toLowerCase();
+  const type = name === 'f16' ? name : cacheType.safeParse(name).data;
+  if (type !== undefined) return type;
+  throw new InvalidArgumentError('Write f16, q8_0 or q4_0.');
 }
 
 function targetSize(text: string): Sizes[number] {
@@ -54,10 +70,19 @@ interface MemoryOptions {
   readonly fits?: number;
   readonly vram?: number;
   readonly fitsCtx?: number;
+  readonly cacheType?: CacheType | 'f16';
 }
 
-export function gpuOf({ vram, fits, fitsCtx }: MemoryOptions): GpuMemory | undefined {
-  return vram === undefined ? undefined : { vramBytes: vram, ramBytes: fits, context: fitsCtx };
+/** The KV cache that must fit beside the file. */
+export function cacheOf({
+  fitsCtx,
+  cacheType,
+}: Pick<MemoryOptions, 'fitsCtx' | 'cacheType'>): Pick<GpuMemory, 'context' | 'cacheType'> {
+  return { context: fitsCtx, ...(cacheType && cacheType !== 'f16' && { cacheType }) };
+}
+
+export function gpuOf({ vram, fits, ...cache }: MemoryOptions): GpuMemory | undefined {
+  return vram === undefined ? undefined : { vramBytes: vram, ramBytes: fits, ...cacheOf(cache) };
 }
 
 type CardsOptions = Omit<MemoryOptions, 'vram'> & { readonly vram?: readonly number[] };
@@ -77,9 +102,11 @@ export function sizesOf(
   const gpus = listGpus(options);
   const [gpu] = gpus;
   if (gpus.length > 1) return [...size, ...gpus];
-  if (fits !== undefined) return [...size, gpu ?? { fitsBytes: fits, context: fitsCtx }];
+  if (fits !== undefined) return [...size, gpu ?? { fitsBytes: fits, ...cacheOf(options) }];
   if (gpu === undefined && fitsCtx !== undefined)
     command.error('error: --fits-ctx needs --fits or --vram');
+  if (gpu === undefined && options.cacheType !== undefined)
+    command.error('error: --cache-type needs --fits or --vram');
   return size.length > 0 ? size : undefined;
 }
 

@@ -16,7 +16,6 @@ import type { Failure } from './shared/sentences.ts';
 /** The daemon's port for other machines. Opening or closing it restarts the daemon. */
 export interface Lan {
   readonly state: PageSetup['lan'] | undefined;
-  readonly hasCluster: boolean;
   readonly isSwitching: boolean;
   /** Whether the last restart has ended without the wanted state. */
   readonly hasFailed: boolean;
@@ -36,7 +35,7 @@ const NOT_SWITCHED: Failure = {
 };
 
 export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) {
-  const { mayInvite, invites, role, from } = overview;
+  const { mayInvite, invites, role, from, storedMembership: stored } = overview;
   const [step, setStep] = useState<'closed' | 'asking' | 'opening'>('closed');
   /** False if the user opens the port only to see the machines that have joined. */
   const wantsInvite = useRef(true);
@@ -66,11 +65,21 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
     setStep('closed');
     if (wantsInvite.current) void invite();
   }, [step, mayInvite]);
-  if (role === 'guest' || lan.state === undefined) return null;
-  if (role === 'member')
+  if (lan.state === undefined) return null;
+  if (role === 'member' || role === 'guest' || stored?.role === 'joined') {
     return (
-      <p class="next quiet">To add a machine, open the dashboard on {from ?? 'the coordinator'}.</p>
+      <div class="next">
+        {role === 'member' && (
+          <p class="quiet">To add a machine, open the dashboard on {from ?? 'the coordinator'}.</p>
+        )}
+        {stored?.role === 'joined' && <Rejoin coordinator={stored.coordinator} />}
+        <div class="buttons">
+          <ClosePort lan={lan} />
+        </div>
+        {lan.hasFailed && <Fault fault={NOT_SWITCHED} />}
+      </div>
     );
+  }
   if (!mayInvite && lan.state === 'fixed') {
     return (
       <p class="next quiet">
@@ -96,20 +105,9 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
           <Icon name="plus" />
           Add a machine
         </button>
-        {lan.state === 'open' && !lan.isSwitching && (
-          <Action path="lan" body={{ isOpen: false }} onAnswer={() => lan.onSwitch('closed')}>
-            Close the port
-          </Action>
-        )}
-        <span class="quiet" role="status">
-          {lan.isSwitching && (
-            <>
-              <Spinner /> Restarting quantd. Runs continue.
-            </>
-          )}
-        </span>
+        <ClosePort lan={lan} />
       </div>
-      {lan.state === 'closed' && lan.hasCluster && !lan.isSwitching && (
+      {lan.state === 'closed' && stored?.hasMembers && !lan.isSwitching && (
         <p class="quiet small">
           Machines that have joined are still members, and reconnect when the port is open.{' '}
           <button type="button" class="link" onClick={() => ask(false)}>
@@ -124,6 +122,38 @@ export function AddMachine({ overview, lan }: { overview: Overview; lan: Lan }) 
         <OpenInvite key={open.id} invite={open} />
       ))}
     </div>
+  );
+}
+
+/** Every role gets it, since the port may have been opened before the machine joined a cluster. */
+function ClosePort({ lan }: { lan: Lan }) {
+  return (
+    <>
+      {lan.state === 'open' && !lan.isSwitching && (
+        <Action path="lan" body={{ isOpen: false }} onAnswer={() => lan.onSwitch('closed')}>
+          Close the port
+        </Action>
+      )}
+      <span class="quiet" role="status">
+        {lan.isSwitching && (
+          <>
+            <Spinner /> Restarting quantd. Runs continue.
+          </>
+        )}
+      </span>
+    </>
+  );
+}
+
+function Rejoin({ coordinator = 'another machine' }: { coordinator: string | undefined }) {
+  return (
+    <>
+      <p class="quiet">
+        This machine has joined {coordinator}, but is not connected now. Machines are added there.
+      </p>
+      <Copy what="To work for it again" line="quantd join" />
+      <Copy what="To leave, and start a cluster here" line="quantd leave" />
+    </>
   );
 }
 

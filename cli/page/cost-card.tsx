@@ -19,6 +19,8 @@ interface CostCardProps {
   /** Of its dry run. */
   readonly plan: Output;
   readonly isSelected: boolean;
+  /** Whether the run would wait for a pause to end. */
+  readonly isHeld: boolean;
   readonly onSelect: (effort: Effort) => void;
 }
 
@@ -51,6 +53,9 @@ export function CostCard(props: CostCardProps) {
         </label>
         <p id={`${effort}-time`} class="time">
           <Time plan={plan} />
+          {props.isHeld && estimate && !isBlocked(plan) && (
+            <span class="quiet small"> after the pause</span>
+          )}
         </p>
       </div>
       <p class="quiet">{children}</p>

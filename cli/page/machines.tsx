@@ -1,6 +1,8 @@
 /** Shows what each machine is doing, with buttons to pause it, remove it, add another, and free their disks. */
 
+import { useState } from 'preact/hooks';
 import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
+import type { PauseView } from '../../proto/reports/upkeep.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { sinceText, stateLabel, whyText } from '../views/overview-view.ts';
 import { AddMachine, type Lan } from './add-machine.tsx';
@@ -9,6 +11,8 @@ import { FreeSpace } from './shared/free-space.tsx';
 
 const LEAVING =
   'This machine will finish its tasks, leave the cluster, and delete what it stores for others. Rejoining needs a new invite.';
+
+const OVERTIME_HOURS = 3;
 
 export function Machines({ overview, lan }: { overview: Overview; lan: Lan }) {
   const { machines, fingerprint, role } = overview;
@@ -58,34 +62,61 @@ function MachineActions({ machine, isSelf, role }: MachineProps) {
   const isManaged = !isSelf && role === 'coordinator' && state !== 'asks';
   const mayPause = isSelf || (isManaged && state !== 'away' && state !== 'guest');
   const [verb, path] = isPaused ? ['Resume', 'resume'] : ['Pause', 'pause'];
+  const body = isSelf ? {} : { machine: fingerprint };
+  const [resumed, setResumed] = useState<PauseView>();
+  const onAnswer = (answer: unknown): void =>
+    setResumed(isPaused ? (answer as PauseView) : undefined);
+  // It is true only while that pause lasts.
+  const refusal =
+    resumed?.pause !== undefined && machine.why.endsWith(resumed.pause) ? resumed : undefined;
   return (
-    <div class="buttons small">
-      {mayApprove && (
-        <Action path={`approve/${fingerprint}`} isMain>
-          {`Approve ${name} (${fingerprint})`}
-        </Action>
-      )}
-      {mayPause && (
-        <Action path={path} body={isSelf ? {} : { machine: fingerprint }} label={`${verb} ${name}`}>
-          {verb}
-        </Action>
-      )}
-      {isManaged && (
-        <Action
-          path={`revoke/${fingerprint}`}
-          label={`Remove ${name}`}
-          question={`${name} will no longer work for this machine, and open invites end. Rejoining needs a new invite.`}
-        >
-          Remove
-        </Action>
-      )}
-      {isSelf && (role === 'member' || role === 'guest') && !isLeaving && (
-        <Action path="leave" question={LEAVING}>
-          Finish this task and leave
-        </Action>
-      )}
-    </div>
+    <>
+      <div class="buttons small">
+        {mayApprove && (
+          <Action path={`approve/${fingerprint}`} isMain>
+            {`Approve ${name} (${fingerprint})`}
+          </Action>
+        )}
+        {mayPause && (
+          <Action path={path} body={body} label={`${verb} ${name}`} onAnswer={onAnswer}>
+            {verb}
+          </Action>
+        )}
+        {refusal?.mayWorkOvertime && (
+          <Action
+            path="resume"
+            body={{ ...body, seconds: 3600 * OVERTIME_HOURS }}
+            onAnswer={onAnswer}
+          >
+            {`Work for ${OVERTIME_HOURS} hours anyway`}
+          </Action>
+        )}
+        {isManaged && (
+          <Action
+            path={`revoke/${fingerprint}`}
+            label={`Remove ${name}`}
+            question={`${name} will no longer work for this machine, and open invites end. Rejoining needs a new invite.`}
+          >
+            Remove
+          </Action>
+        )}
+        {isSelf && (role === 'member' || role === 'guest') && !isLeaving && (
+          <Action path="leave" question={LEAVING}>
+            Finish this task and leave
+          </Action>
+        )}
+      </div>
+      <div role="status">{refusal && <p class="caveat">{refusalText(refusal)}</p>}</div>
+    </>
   );
+}
+
+function refusalText({ machine, pause, isRemote, mayWorkOvertime }: PauseView): string {
+  const fact = `${machine} is still paused ${pause}.`;
+  if (mayWorkOvertime) return fact;
+  return isRemote
+    ? `${fact} Its owner can change that, on ${machine} itself.`
+    : `${fact} It resumes by itself when that is over.`;
 }
 
 function Space({ name, space }: { name: string; space: MachineLine['memory'] }) {

@@ -15,6 +15,7 @@ export interface Target {
   readonly vramBytes: number;
   /** Undefined for the command line's default. */
   readonly context: number | undefined;
+  readonly cacheType?: MemoryOptions['cacheType'];
 }
 
 export function toTarget({ ramBytes, usableBytes, card }: Computer): Target {
@@ -23,7 +24,12 @@ export function toTarget({ ramBytes, usableBytes, card }: Computer): Target {
 
 export function toMemoryOptions(target: Target): MemoryOptions {
   const { ramBytes, usableBytes = usableRamBytes(ramBytes), vramBytes, context } = target;
-  return { fitsBytes: usableBytes, vramBytes: vramBytes || undefined, context };
+  return {
+    fitsBytes: usableBytes,
+    vramBytes: vramBytes || undefined,
+    context,
+    cacheType: target.cacheType,
+  };
 }
 
 const CONTEXTS = [2, 4, 8, 16, 32, 64, 128].map((count) => count * 1024);

@@ -8,7 +8,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import type { PageSetup, ResolvedModel } from '../../proto/page/answers.ts';
 import type { PageChoice, PageMemoryChange } from '../../proto/page/requests.ts';
 import type { CompleteChoice } from '../../proto/reports/choice.ts';
-import type { Overview } from '../../proto/reports/overview.ts';
+import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
 import { countedText } from '../format.ts';
 import {
   MemoryFields,
@@ -79,6 +79,7 @@ function findTarget(form: Form, { computer, memory }: PageSetup): Target {
     usableBytes: ramBytes === detected.ramBytes ? detected.usableBytes : undefined,
     vramBytes: parseGigabytes(form.card) ?? memory.vramBytes ?? detected.vramBytes,
     context: form.context === undefined ? memory.context : context,
+    cacheType: form.cache === 'q8_0' || form.cache === 'q4_0' ? form.cache : undefined,
   };
 }
 
@@ -183,6 +184,7 @@ export function NewFile({ overview, setup, onSetupChange, onStarted }: NewFilePr
           model={choice.model}
           folder={form.folder || setup.folder}
           caveats={listCaveats(overview)}
+          isHeld={isHeld(overview)}
           onStarted={finish}
         />
       )}
@@ -206,12 +208,25 @@ function Outlook() {
   );
 }
 
-function listCaveats({ role, from, runs }: Overview): string[] {
+/** Whether a new run would wait for a pause to end, since no other machine could take it. */
+function isHeld({ ownPause, role, fingerprint, machines }: Overview): boolean {
+  const helpers = role === 'coordinator' ? machines : [];
+  const isReady = (machine: MachineLine): boolean =>
+    machine.fingerprint !== fingerprint &&
+    !machine.isPaused &&
+    ['works', 'waits', 'idle'].includes(machine.state);
+  return ownPause !== undefined && !helpers.some(isReady);
+}
+
+function listCaveats(overview: Overview): string[] {
+  const { role, from, runs, ownPause } = overview;
   const ahead = runs.filter(({ state }) => state === 'runs' || state === 'waits').length;
   const coordinator = from ?? 'its coordinator';
   return [
     (role === 'member' || role === 'guest') &&
       `This machine works for ${coordinator}, so a run that starts here uses only this machine. To use all of them, start it there.`,
+    isHeld(overview) &&
+      `This machine is paused ${ownPause}, so the run will wait. You can resume it under Machines.`,
     ahead > 0 && `It will wait in the queue, behind ${countedText(ahead, 'run')}.`,
   ].filter((text) => text !== false);
 }

@@ -39,7 +39,6 @@ function useLan(setup: PageSetup | undefined): Lan {
   const isSwitching = wanted !== undefined;
   return {
     state,
-    hasCluster: setup?.hasCluster ?? false,
     isSwitching,
     hasFailed: hasFailed && !isSwitching,
     onSwitch: setWanted,

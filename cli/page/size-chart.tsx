@@ -30,6 +30,8 @@ interface ChartProps {
 interface Limit {
   readonly kind: 'card' | 'memory';
   readonly label: string;
+  /** For a narrow chart. */
+  readonly shortLabel: string;
   readonly bytes: number;
 }
 
@@ -50,10 +52,27 @@ function y(error: number): number {
 function listLimits({ limits }: ChoiceReport, { ramBytes, vramBytes }: Target): Limit[] {
   const ram = `${gigabytes(ramBytes)} GB of RAM`;
   if (limits.cardBytes === undefined)
-    return [{ kind: 'memory', label: `fits ${ram}`, bytes: limits.memoryBytes }];
+    return [
+      {
+        kind: 'memory',
+        label: `fits ${ram}`,
+        shortLabel: 'fits the RAM',
+        bytes: limits.memoryBytes,
+      },
+    ];
   return [
-    { kind: 'memory', label: `fits card + ${ram}`, bytes: limits.memoryBytes },
-    { kind: 'card', label: `fits the ${gigabytes(vramBytes)} GB card`, bytes: limits.cardBytes },
+    {
+      kind: 'memory',
+      label: `fits card + ${ram}`,
+      shortLabel: 'fits card + RAM',
+      bytes: limits.memoryBytes,
+    },
+    {
+      kind: 'card',
+      label: `fits the ${gigabytes(vramBytes)} GB card`,
+      shortLabel: 'fits the card',
+      bytes: limits.cardBytes,
+    },
   ];
 }
 
@@ -139,24 +158,25 @@ export function SizeChart(props: ChartProps) {
 }
 
 function LimitZone({ limit, row, scale }: { limit: Limit; row: number; scale: Scale }) {
-  const { kind, label, bytes } = limit;
+  const { kind, label, shortLabel, bytes } = limit;
   const [x, top] = [scale.x(bytes), 4 + 18 * row];
   const isBeyond = bytes > scale.maxBytes;
-  const hasRoomLeft = x - LEFT > LABEL_WIDTH;
+  // The label ends at its own line or starts there, so that it cannot be read as another line's.
+  // The lower row has the title of the axis at its left.
+  const [roomLeft, roomRight] = [x - (row === 0 ? 0 : LEFT), scale.right - x];
+  const wanted = Math.max(roomLeft, roomRight) < LABEL_WIDTH ? shortLabel : label;
+  const isLeft = isBeyond || roomLeft > roomRight;
+  const text = isBeyond ? `${wanted} →` : isLeft ? wanted : `← ${wanted}`;
   return (
     <g class={`limit-${kind}`}>
       <rect x={LEFT} y={TOP} width={x - LEFT} height={y(0) - TOP} />
-      {!isBeyond && <line x1={x} x2={x} y1={hasRoomLeft ? top : TOP - 3} y2={y(0)} />}
+      {!isBeyond && <line x1={x} x2={x} y1={top} y2={y(0)} />}
       <text
-        x={
-          hasRoomLeft
-            ? x - (isBeyond ? 0 : 7)
-            : Math.max(LEFT, Math.min(x, scale.right - LABEL_WIDTH - 20))
-        }
+        x={isBeyond ? x : x + (isLeft ? -7 : 7)}
         y={top + 11}
-        class={hasRoomLeft ? 'end' : undefined}
+        class={isLeft ? 'end' : undefined}
       >
-        {isBeyond ? `${label} →` : hasRoomLeft ? label : `← ${label}`}
+        {text}
       </text>
     </g>
   );

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from 'preact';
 import {
   type ChoiceReport,
+  isUsable,
   listDistinctTypes,
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
@@ -11,6 +12,7 @@ import type { Target } from './memory-fields.tsx';
 import { Copy } from './shared/copy.tsx';
 import { Icon } from './shared/icon.tsx';
 import { Notes } from './shared/notes.tsx';
+import { CacheOffer, CardAdvice, CardOffer, RamAdvice } from './size-advice.tsx';
 import { SizeChart } from './size-chart.tsx';
 import { placementText, qualityText } from './wording.ts';
 
@@ -35,7 +37,8 @@ export function findRecommended({ recommended, best }: ChoiceReport): TypeChoice
 export function SizeStep(props: SizeStepProps) {
   const { report, target, selected, isOutdated, isInvalid, onSelect, onContext, children } = props;
   const types = listDistinctTypes(report).toSorted((a, b) => a.bytes - b.bytes);
-  const recommended = findRecommended(report)?.ftype;
+  const first = findRecommended(report);
+  const recommended = first?.quality === 'poor' ? undefined : first?.ftype;
   return (
     <div class="step">
       <h3 class="step-title">What fits your computer</h3>
@@ -45,7 +48,11 @@ export function SizeStep(props: SizeStepProps) {
           <div class="answer" role="status">
             {!isInvalid && selected && <Selection report={report} type={selected} />}
             {!isInvalid && !selected && <NoFit report={report} />}
+            {!isInvalid && <RamAdvice report={report} />}
+            {!isInvalid && <CardOffer report={report} selected={selected} onSelect={onSelect} />}
+            {!isInvalid && <CacheOffer report={report} />}
             {!isInvalid && <ContextAdvice report={report} onContext={onContext} />}
+            {!isInvalid && <CardAdvice report={report} />}
           </div>
         </div>
         <figure class="answer" hidden={isInvalid}>
@@ -62,6 +69,7 @@ export function SizeStep(props: SizeStepProps) {
               <input
                 type="radio"
                 name="type"
+                value={type.ftype}
                 class="unseen"
                 checked={type === selected}
                 onChange={() => onSelect(type.ftype)}
@@ -105,11 +113,7 @@ function Selection({ report, type }: { report: ChoiceReport; type: TypeChoice })
     );
   }
   const quality = qualityText(report, type);
-  const [mood, label] = isRecommended
-    ? [/^(Weak|Poor)/.test(quality) ? 'weak' : 'good', 'Recommended']
-    : type.fits
-      ? ['', 'Your choice']
-      : ['bad', 'Too large for this computer'];
+  const [mood, label] = judge(type, isRecommended);
   return (
     <div class={`verdict ${mood}`}>
       <p class="eyebrow">{label}</p>
@@ -120,6 +124,13 @@ function Selection({ report, type }: { report: ChoiceReport; type: TypeChoice })
       </p>
     </div>
   );
+}
+
+function judge(type: TypeChoice, isRecommended: boolean): [mood: string, label: string] {
+  if (!isRecommended)
+    return type.fits ? ['', 'Your choice'] : ['bad', 'Too large for this computer'];
+  if (type.quality === 'poor') return ['bad', 'Fits, but is not worth making'];
+  return [isUsable(type) ? 'good' : 'weak', 'Recommended'];
 }
 
 function reasonText({ best, types }: ChoiceReport, type: TypeChoice): string {
@@ -161,7 +172,7 @@ function ContextAdvice({ report, onContext }: Pick<SizeStepProps, 'report' | 'on
   return report.advice.map((advice) => {
     if (advice.kind === 'trained-context')
       return offer('The model was not trained for such a long context.', advice.tokens);
-    if (advice.kind === 'shorter-context' && report.best === undefined)
+    if (advice.kind === 'shorter-context' && report.best?.quality !== 'good')
       return offer(`${advice.ftype} fits with a shorter context.`, advice.tokens);
     return null;
   });

@@ -30,6 +30,8 @@ interface StartStepProps {
   readonly isOutdated: boolean;
   /** What the user should know about when and where the run executes. */
   readonly caveats: readonly string[];
+  /** Whether the run would wait for a pause to end. */
+  readonly isHeld: boolean;
   readonly onStarted: (run: number) => void;
 }
 
@@ -82,6 +84,7 @@ export function StartStep(props: StartStepProps) {
           size={size}
           plan={quick.plan}
           isSelected={chosen === quick}
+          isHeld={props.isHeld}
           onSelect={setWanted}
         >
           {quickText(props, best !== undefined)}
@@ -93,6 +96,7 @@ export function StartStep(props: StartStepProps) {
             size={size}
             plan={best.plan}
             isSelected={chosen === best}
+            isHeld={props.isHeld}
             onSelect={setWanted}
           >
             Fitted to this model, for less error at the same size. It ends with a measured score.

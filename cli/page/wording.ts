@@ -2,7 +2,12 @@
 
 import type { EstimateFault, Headroom, RunEstimate } from '../../proto/events/estimate.ts';
 import { type Remedy, remedies, step } from '../../proto/remedy.ts';
-import type { ChoiceReport, CompleteChoice, TypeChoice } from '../../proto/reports/choice.ts';
+import {
+  type ChoiceReport,
+  type CompleteChoice,
+  isUsable,
+  type TypeChoice,
+} from '../../proto/reports/choice.ts';
 import { usableRamBytes } from '../../proto/reports/computer.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { countText, durationText } from '../format.ts';
@@ -53,7 +58,7 @@ export function qualityText(report: ChoiceReport, type: TypeChoice): string {
 const sizeText = (bytes: number): string => bytesText(bytes).replace(' ', '\u00a0');
 
 /** The RAM of a computer that can give a model this much, as shops name it. */
-function enoughRamText(bytes: number): string {
+export function enoughRamText(bytes: number): string {
   const needed = bytes / usableRamBytes(GIB);
   return `${needed < 1 ? needed.toPrecision(2) : Math.ceil(needed)}\u00a0GB of RAM would be enough`;
 }
@@ -64,17 +69,19 @@ export function placementText(
   subject = 'It',
 ): string {
   const { offload, memoryBytes, fits } = type;
+  // More RAM for a file that is not worth having would be bad advice.
+  const remedy = (bytes: number): string => (isUsable(type) ? ` ${enoughRamText(bytes)}.` : '');
   if (offload === undefined) {
     const [needed, usable] = [sizeText(memoryBytes), sizeText(fitsBytes)];
     return fits
       ? `${subject} takes ${needed} of the ${usable} of RAM that a model can use.`
-      : `${subject} needs ${needed} of RAM, and a model can use only ${usable} of this computer's. ${enoughRamText(memoryBytes)}.`;
+      : `${subject} needs ${needed} of RAM, and a model can use only ${usable} of this computer's.${remedy(memoryBytes)}`;
   }
   const ramBytes = offload.cpuBytes + offload.hostBytes;
   const ram = sizeText(ramBytes);
   if (!fits) {
     const usable = sizeText(gpu?.ramBytes ?? 0);
-    return `${subject} needs ${ram} of RAM beside the card, and a model can use only ${usable} of this computer's. ${enoughRamText(ramBytes)}.`;
+    return `${subject} needs ${ram} of RAM beside the card, and a model can use only ${usable} of this computer's.${remedy(ramBytes)}`;
   }
   return offload.isSplit
     ? `${subject} fills the graphics card, and takes ${ram} of RAM beside it.`

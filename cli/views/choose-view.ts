@@ -24,6 +24,8 @@ export interface Choice extends ChoiceReport {
   readonly mix: Makeable | undefined;
   readonly recommended?: (ChosenType & Makeable) | undefined;
   readonly recommendedMix?: Makeable | undefined;
+  readonly onCard?: (ChosenType & Makeable) | undefined;
+  readonly onCardMix?: Makeable | undefined;
   /** The `choose` command for enough RAM to hold Q4_K_M; absent if that fits already. */
   readonly withMoreRam?: string | undefined;
   /** This machine's card, and the `choose` command that uses it; absent with `--vram`. */
@@ -55,6 +57,10 @@ function adviceText(advice: ChoiceAdvice): string {
   switch (advice.kind) {
     case 'trained-context':
       return `the model was trained for at most ${advice.tokens} tokens`;
+    case 'more-ram':
+      return `the smallest usable type is ${advice.ftype}, which needs ${bytesText(advice.ramBytes)} of free memory (--fits)`;
+    case 'cache-type':
+      return `with --cache-type ${advice.cacheType}, ${advice.ftype} ${advice.isOnCard ? 'stays on the card' : 'fits'}`;
     case 'shorter-context':
       return `with --fits-ctx ${advice.tokens}, ${advice.ftype} fits`;
     case 'if-vram':
@@ -81,10 +87,10 @@ function renderCard({ detectedCard: card, unknownCard }: Choice): string[] {
 }
 
 function renderMemory(
-  { fitsBytes, gpu, context, types }: Choice,
+  { fitsBytes, gpu, context, cacheType, types }: Choice,
   computer: Computer | undefined,
 ): string[] {
-  const tokens = `context of ${context} tokens`;
+  const tokens = `context of ${context} tokens${cacheType ? ` in a ${cacheType} cache` : ''}`;
   const offload = types[0]?.offload;
   if (gpu === undefined || offload === undefined) {
     const share = computer?.hasUnifiedMemory
@@ -150,20 +156,26 @@ function leastMemoryText({ types, gpu }: Choice): string {
 }
 
 function renderAdvice(choice: Choice, best: ChosenType & Makeable): string[] {
-  const { recommended = best, recommendedMix, mix } = choice;
+  const { recommended = best, recommendedMix, mix, onCard, onCardMix } = choice;
+  const faster = onCard
+    ? ['', ...renderType('faster', onCard), ...renderMix('that stays on the card', onCardMix)]
+    : [];
   if (recommended.ftype === best.ftype) {
     const moreRam = renderMoreRam(choice);
     return [
       ...renderType(mix ? 'quick' : 'take', recommended),
       ...renderMix('that fills this memory', mix),
+      ...faster,
       ...(moreRam.length > 0 ? ['', ...moreRam] : []),
     ];
   }
   return [
     ...renderType('take', recommended),
     ...renderMix('of that size', recommendedMix),
-    '',
-    ...renderType(best.bytes > recommended.bytes ? 'larger' : 'smaller', best),
+    ...faster,
+    ...(best.ftype === onCard?.ftype
+      ? []
+      : ['', ...renderType(best.bytes > recommended.bytes ? 'larger' : 'smaller', best)]),
   ];
 }
 

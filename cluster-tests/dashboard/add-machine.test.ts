@@ -90,12 +90,22 @@ test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNo
     await mustRunQuantd(['choose', CHECKPOINT, '--no-times'], { data });
     await mustRunQuantd(['invites'], { data });
     const [, input] = /^echo (qd1\S+) \| quantd join -$/.exec(line) ?? [];
-    await startDaemon(['join', '-', '--name', 'laptop', '--threads', '1'], {
+    const laptop = await startDaemon(['join', '-', '--name', 'laptop', '--threads', '1'], {
       data: join(scratch.path, 'laptop'),
       prefix: other.prefix,
       input: `${input}\n`,
     });
     await page.getByRole('listitem', { name: 'laptop' }).waitFor();
+
+    // The page of a worker whose join has stopped offers no port, and closes one that is open.
+    await laptop.stop();
+    const far = await openAddress(browser, await serveDashboard(other, laptop.data));
+    await sees(far.page, 'but is not connected now');
+    expect(await far.page.getByRole('button', { name: 'Add a machine' }).count()).toBe(0);
+    await look(far.page, 'stopped-worker');
+    await runOn(other, laptop.data, 'dashboard', '--lan', '--json');
+    await sees(far.page, 'To add a machine, open the dashboard on');
+    await page.getByRole('button', { name: 'Pause laptop' }).waitFor();
 
     // A run that waits looks as one does that the restart has paused. The page learns of its end from `setup`.
     for (const machine of [['laptop'], []]) await runOn(desk, data, 'pause', ...machine);
@@ -117,6 +127,9 @@ test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNo
     await page.getByRole('listitem', { name: 'laptop' }).waitFor({ state: 'detached' });
     expect(await listLanPorts()).toEqual([]);
 
+    await press(far.page, 'Close the port');
+    await sees(far.page, 'but is not connected now');
+
     await sees(page, 'Machines that have joined are still members');
     await press(page, 'Show or remove them');
     await sees(page, 'This opens a port on your home network.');
@@ -126,6 +139,8 @@ test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNo
     await runOn(desk, data, 'revoke', 'laptop');
     await page.reload();
     await page.getByRole('heading', { name: 'Machines' }).waitFor();
-    expect(complaints).toEqual([]);
+    await page.getByRole('button', { name: 'Add a machine' }).waitFor();
+    expect(await page.getByText('are still members').count()).toBe(0);
+    expect([...complaints, ...far.complaints]).toEqual([]);
   },
 );

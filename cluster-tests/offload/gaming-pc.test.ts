@@ -63,6 +63,21 @@ test('with only a card, choose leads with Q4_K_M, and keeps `best` for what fits
   });
 });
 
+test('choose offers the usable file that stays on the card, and a better one with a quantized cache', async () => {
+  const choose = async (...options: string[]): Promise<string> => {
+    const memory = ['--vram', '15GB', '--fits', '24GB', '--fits-ctx', '32k', '--no-times'];
+    return (await runQuantd(['choose', at(DENSE), ...memory, ...options])).stdout;
+  };
+  const usual = await choose();
+  expect(usual).toMatch(/^faster +I?Q3_/m);
+  expect(usual).toMatch(/^make .*phi-4 --vram 15GB --fits-ctx 32768 --best/m);
+  const [, type] = /^note +with --cache-type q8_0, (Q5\w+) stays on the card$/m.exec(usual) ?? [];
+  const quantized = await choose('--cache-type', 'Q8_0');
+  expect(quantized).toMatch(new RegExp(`^make .*--type ${type} .*--cache-type q8_0`, 'm'));
+  expect(quantized).toContain('-c 32768 --cache-type-k q8_0 --cache-type-v q8_0');
+  expect(quantized).not.toMatch(/^faster/m);
+});
+
 test('experts that fit in RAM but not on the card get a second command, whose cache fills the card', async () => {
   const cacheOf = async (model: string, ram: string) => {
     const { stdout } = await runQuantd([

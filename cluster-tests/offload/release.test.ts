@@ -14,8 +14,8 @@ const MODEL = 'fixtures/published/qwen3-moe';
 const TEXT = ['--calibration', 'default', '--chunks', '2', '--ctx', '64', '--no-score'];
 // For this size, the search chooses other types with a graphics card than without.
 const MIX = ['--type', 'Q5_K_M_MIX'];
-const CARD = ['--vram', '8GB', '--fits-ctx', '512'];
-const GPU = { vramBytes: 8 * 1024 ** 3, context: 512 };
+const CARD = ['--vram', '8GB', '--fits-ctx', '512', '--cache-type', 'q8_0'];
+const GPU = { vramBytes: 8 * 1024 ** 3, context: 512, cacheType: 'q8_0' };
 
 let out: string;
 const release = (...args: string[]): string[] => [
@@ -51,7 +51,10 @@ test('adding a type without --vram keeps the earlier value in the lockfile', asy
 test('the model card names the GPU, and recommends neither -ngl nor --cpu-moe', () => {
   const card = read('README.md').toString();
   expect(card).toContain('MIX** was made for a graphics card with 8 GB of VRAM.');
-  expect(card.match(/\| 8 GB \| `-c 512` \|/g)).toHaveLength(2);
+  expect(
+    card.match(/\| 8 GB \| `-c 512 --cache-type-k q8_0 --cache-type-v q8_0` \|/g),
+  ).toHaveLength(2);
+  expect(card).toMatch(/^llama-cli -hf .* --cache-type-k q8_0 /m);
   expect(card.match(/.*(-ngl|--cpu-moe).*/g)).toEqual([expect.stringContaining('Leave out')]);
 });
 

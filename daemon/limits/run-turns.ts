@@ -88,12 +88,16 @@ export class RunTurns {
       this.#parts.report(event);
     };
     if (part === 'coordinates')
-      report({ type: 'notice', text: pauseText({ name: machine, why: pause() ?? '' }) });
+      report({
+        type: 'notice',
+        text: pauseText({ name: machine, why: pause() ?? '' }),
+        kind: 'pause',
+      });
     return { computes: part === 'works', hasPlanned: this.#hasPlanned, report, drain };
   }
 
   /** Notes each pause of a worker once. One that began before the run is only a detail. */
-  #notePauses(kind?: 'detail'): void {
+  #notePauses(kind: 'pause' | 'detail' = 'pause'): void {
     for (const paused of this.#parts.pausedHelpers()) {
       const text = pauseText(paused);
       if (this.#reported.has(text) || this.#part() === 'waits') continue;

@@ -56,7 +56,9 @@ interface OverviewParts {
   readonly usage: OwnUsage;
   readonly leaving: Leaving;
   /** Why this machine is paused. */
-  readonly pause: () => string | undefined;
+  readonly pause: (work: 'others' | 'queued') => string | undefined;
+  /** Undefined if the daemon is connected to its cluster, or has none. */
+  readonly storedMembership: Overview['storedMembership'];
   /** Bytes that the data directory holds for runs, caches included. */
   readonly diskBytes: () => number;
   /** The names of the coordinators that this machine works for. */
@@ -117,6 +119,8 @@ export class Overviews implements LocalOverviews {
     return {
       ...{ name, fingerprint, role, from: far?.from, machines, run, trouble },
       isOwnRun: later && true,
+      storedMembership: this.#parts.storedMembership,
+      ownPause: this.#parts.pause('queued'),
       mayInvite: role === 'coordinator' && isReached,
       invites: invites.filter(({ state }) => state === 'open'),
       runs: runs
@@ -309,7 +313,7 @@ export class Overviews implements LocalOverviews {
     const self: MemberView = {
       ...{ peer: '', name: view.name, fingerprint: view.fingerprint, role: 'coordinator' },
       isSelf: true,
-      pause: this.#parts.pause(),
+      pause: this.#parts.pause('others'),
       isConnected: true,
       addresses: [],
       threads,

@@ -243,7 +243,7 @@ const isDone = ({ cells }: RunView['tensors'][number]): boolean => !/[ow]/.test(
 function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
     return [`${event.name} computed wrong blocks of ${event.tensor}: its memory may be faulty`];
-  // Details are left out. The bottleneck reports waiting, and only while it lasts.
+  // Details are left out. The bottleneck reports waiting, and a machine's line its pause, only while they last.
   if (event.type !== 'notice') return [];
   return event.kind === undefined || event.kind === 'defect' ? [event.text] : [];
 }

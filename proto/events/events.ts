@@ -150,10 +150,11 @@ export type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { type: T }>
 
 /**
  * `waiting`: tasks have no worker, which may be over by the time the notice is read.
+ * `pause`: a machine has paused, which may be over too.
  * `outage` and `recovery`: the run starts and stops waiting for the hub.
  * `detail` and `defect`: the levels of notices.ts. A terminal shows a detail only with `--verbose`, and a defect as a warning.
  */
-export type NoticeKind = 'waiting' | 'outage' | 'recovery' | 'detail' | 'defect';
+export type NoticeKind = 'waiting' | 'pause' | 'outage' | 'recovery' | 'detail' | 'defect';
 
 /** The shares of a run's work that other machines have done, 0 to 1; undefined for work that the run did not have. */
 export interface Contribution {

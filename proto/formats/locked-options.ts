@@ -6,6 +6,7 @@
  */
 
 import * as z from 'zod';
+import { cacheType } from '../requests/cache-types.ts';
 import { measuredKeys } from '../requests/measured-keys.ts';
 import { recipeFile } from './recipe-file.ts';
 
@@ -21,6 +22,7 @@ export const lockedGpu = z.strictObject({
   vramBytes: count,
   ramBytes: count.optional(),
   context: count.optional(),
+  cacheType: cacheType.optional(),
 });
 
 export const lockedOptions = z.strictObject({

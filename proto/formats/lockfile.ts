@@ -93,7 +93,7 @@ const lockedOutput = digestedFile.extend({
   score: fileScore.optional(),
   /** Found by the imatrix or the score; absent without any. Of a split output the first part has them. */
   overflows: z.array(overflow).optional(),
-  /** The `--vram`, `--fits` and `--fits-ctx` that a mix was made for. Of a split output the first part has them. */
+  /** The `--vram`, `--fits`, `--fits-ctx` and `--cache-type` that a mix was made for. Of a split output the first part has them. */
   gpu: lockedGpu.optional(),
   /** The number of other keys that have reproduced it; absent without any. */
   rebuilt: z.number().int().min(1).optional(),

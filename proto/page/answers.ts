@@ -15,8 +15,6 @@ export interface PageSetup {
   readonly hasToken: boolean;
   /** The port for other machines. It is `fixed` if `quantd up`, `join` or a service has decided about it. */
   readonly lan: 'closed' | 'open' | 'fixed';
-  /** Whether this machine has a cluster, whose members the daemon knows only while the port is open. */
-  readonly hasCluster: boolean;
 }
 
 /** The first line of the answer to `choose`: the model as the commands get it, with absolute paths. */

@@ -6,6 +6,8 @@
 
 import * as z from 'zod';
 import { findDefect } from '../defects.ts';
+import { pauseSeconds } from '../reports/upkeep.ts';
+import { cacheType } from '../requests/cache-types.ts';
 
 // Longer than any path or address. No argument of a process can contain NUL.
 const text = z
@@ -26,6 +28,7 @@ const memory = z.strictObject({
   vramBytes: bytes.optional(),
   fitsBytes: bytes.optional(),
   context: z.number().int().min(1).max(1e8).optional(),
+  cacheType: cacheType.optional(),
 });
 
 export const pageChoice = model.extend({ memory });
@@ -78,7 +81,7 @@ export const pageMemoryChange = z.strictObject({
   context: pageMemory.shape.context.nullable(),
 });
 
-export const pagePause = z.strictObject({ machine: text.optional() });
+export const pagePause = z.strictObject({ machine: text.optional(), seconds: pauseSeconds });
 
 export const pageClean = z.strictObject({ dryRun: z.boolean() });
 

@@ -20,16 +20,21 @@ export function quickOptions(report: ChoiceReport, type: string): OutputOptions 
   return { type, chunks, ...(report.reference && { allowRequantize: true }) };
 }
 
-/** The card and the context, without the RAM: beside a type, --fits would ask for a second file. */
-export function cardOptions({ gpu }: ChoiceReport, context: number | undefined): MemoryOptions {
-  return gpu === undefined ? { context } : { vramBytes: gpu.vramBytes, context };
+/** The card and the KV cache, without the RAM: beside a type, --fits would ask for a second file. */
+export function cardOptions(
+  { gpu, cacheType }: ChoiceReport,
+  context: number | undefined,
+): MemoryOptions {
+  return gpu === undefined
+    ? { context, cacheType }
+    : { vramBytes: gpu.vramBytes, context, cacheType };
 }
 
 /** The refined mix that fills the memory. */
 export function fillingOptions(report: ChoiceReport, context: number | undefined): OutputOptions {
-  const { gpu, fitsBytes } = report;
+  const { gpu, fitsBytes, cacheType } = report;
   const memory = gpu ? { vramBytes: gpu.vramBytes, fitsBytes: gpu.ramBytes } : { fitsBytes };
-  return { ...memory, context, best: true };
+  return { ...memory, context, cacheType, best: true };
 }
 
 /** The refined mix that has the size of a type. */
@@ -63,13 +68,14 @@ export function listJobs(
 }
 
 export function outputArguments(options: OutputOptions): string[] {
-  const { type, chunks, vramBytes, fitsBytes, context, best, allowRequantize } = options;
+  const { type, chunks, vramBytes, fitsBytes, context, cacheType, best, allowRequantize } = options;
   return [
     ...(type === undefined ? [] : ['--type', type]),
     ...(chunks === undefined ? [] : ['--calibration', 'default', '--chunks', String(chunks)]),
     ...(vramBytes === undefined ? [] : ['--vram', memoryArgument(vramBytes)]),
     ...(fitsBytes === undefined ? [] : ['--fits', memoryArgument(fitsBytes)]),
     ...(context === undefined ? [] : ['--fits-ctx', String(context)]),
+    ...(cacheType === undefined ? [] : ['--cache-type', cacheType]),
     ...(best ? ['--best'] : []),
     ...(allowRequantize ? ['--allow-requantize'] : []),
   ];

@@ -3,6 +3,7 @@
 import type { EventOf } from '../events/events.ts';
 import type { MemorySplit, Offload } from '../events/score.ts';
 import type { FaultMessage } from '../fault.ts';
+import type { CacheType } from '../requests/cache-types.ts';
 
 export interface TypeChoice {
   readonly ftype: string;
@@ -21,6 +22,14 @@ export interface TypeChoice {
   readonly relativeSpeed?: number;
   readonly fits: boolean;
   readonly verdict: string;
+  /** By the type's typical error. */
+  readonly quality: Quality;
+}
+
+export type Quality = 'good' | 'usable' | 'weak' | 'poor';
+
+export function isUsable({ quality }: TypeChoice): boolean {
+  return quality === 'good' || quality === 'usable';
 }
 
 // If the experts are in MXFP4, all types have about one size, and the typical scores do not apply.
@@ -31,13 +40,14 @@ export function savesSpace(type: TypeChoice, largest: TypeChoice): boolean {
 }
 
 /** The types that are worth comparing: the largest, the chosen ones, and those that save space. */
-export function listDistinctTypes({ types, best, recommended }: ChoiceReport): TypeChoice[] {
+export function listDistinctTypes(report: ChoiceReport): TypeChoice[] {
+  const { types, best, recommended, onCard } = report;
   const [largest] = types;
   return types.filter(
     (type) =>
       type === largest ||
       (largest && savesSpace(type, largest)) ||
-      [recommended?.ftype, best?.ftype].includes(type.ftype),
+      [recommended?.ftype, best?.ftype, onCard?.ftype].includes(type.ftype),
   );
 }
 
@@ -93,6 +103,15 @@ export interface GpuChoice {
 export type ChoiceAdvice =
   /** The context is longer than the model's own. */
   | { readonly kind: 'trained-context'; readonly tokens: number }
+  /** No usable type fits. The smallest one needs this much RAM, beside the card if there is one. */
+  | { readonly kind: 'more-ram'; readonly ftype: string; readonly ramBytes: number }
+  /** This type fits with a quantized KV cache, or then stays on the card. */
+  | {
+      readonly kind: 'cache-type';
+      readonly cacheType: CacheType;
+      readonly ftype: string;
+      readonly isOnCard: boolean;
+    }
   /** This type fits with a shorter context. */
   | { readonly kind: 'shorter-context'; readonly tokens: number; readonly ftype: string }
   /** If the memory is VRAM, this type fits too, since llama.cpp keeps some of it in RAM. */
@@ -113,6 +132,7 @@ export interface MemoryOptions {
   readonly vramBytes?: number | undefined;
   readonly fitsBytes?: number | undefined;
   readonly context?: number | undefined;
+  readonly cacheType?: CacheType | undefined;
 }
 
 export interface OutputOptions extends MemoryOptions {
@@ -133,6 +153,8 @@ export interface ChoiceReport {
   /** Present with `--vram`. */
   readonly gpu?: GpuChoice;
   readonly context: number;
+  /** The type of the KV cache that was counted; absent for f16. */
+  readonly cacheType?: CacheType | undefined;
   /** Whether quantd can compute an importance matrix of this model. */
   readonly isCalibrated: boolean;
   /** Set if the source is a Q8_0, from which a plain type needs `--allow-requantize`. */
@@ -153,6 +175,10 @@ export interface ChoiceReport {
   readonly recommended?: ChosenType | undefined;
   /** The best mix of the recommended type's size; absent like `mix`. */
   readonly recommendedMix?: Timed | undefined;
+  /** The best usable type that stays on the card, if the recommended one does not. */
+  readonly onCard?: ChosenType | undefined;
+  /** The best mix that stays on the card; absent without `onCard`, and like `mix`. */
+  readonly onCardMix?: Timed | undefined;
   readonly notices: readonly string[];
   readonly advice: readonly ChoiceAdvice[];
 }

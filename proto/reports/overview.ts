@@ -135,6 +135,11 @@ export interface ListedRun extends RunLine {
   readonly mayContinue: boolean;
 }
 
+/** What the data directory says about this machine's cluster. */
+export type StoredMembership =
+  | { readonly role: 'owner'; readonly hasMembers: boolean }
+  | { readonly role: 'joined'; readonly coordinator: string | undefined };
+
 export interface Overview extends SharedOverview {
   /** This machine. */
   readonly name: string;
@@ -144,6 +149,10 @@ export interface Overview extends SharedOverview {
   readonly from?: string;
   /** Set if, despite `from`, the run is this machine's own, because it has ended after the coordinator's last. */
   readonly isOwnRun?: true | undefined;
+  /** Set if this machine has a cluster, but its daemon was started without a connection to it. */
+  readonly storedMembership?: StoredMembership | undefined;
+  /** Why this machine does not compute its own queued runs, in words that follow "paused". */
+  readonly ownPause?: string | undefined;
   /** Whether this machine can invite others, and they can connect. */
   readonly mayInvite: boolean;
   /** Its invites that can still be used. */

@@ -10,11 +10,12 @@ export function memoryArgument(bytes: number): string {
     : `${Math.floor((10 * bytes) / 1024 ** 2) / 10}MB`;
 }
 
-export function gpuArguments({ vramBytes, ramBytes, context }: GpuMemory): string[] {
+export function gpuArguments({ vramBytes, ramBytes, context, cacheType }: GpuMemory): string[] {
   return [
     '--vram',
     memoryArgument(vramBytes),
     ...(ramBytes === undefined ? [] : ['--fits', memoryArgument(ramBytes)]),
     ...(context === undefined ? [] : ['--fits-ctx', String(context)]),
+    ...(cacheType === undefined ? [] : ['--cache-type', cacheType]),
   ];
 }

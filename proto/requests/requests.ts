@@ -6,6 +6,7 @@
 
 import * as z from 'zod';
 import { allowedDefects } from './allowed-defects.ts';
+import { cacheType } from './cache-types.ts';
 import { mergeRequest, metadataEditRequest, splitRequest } from './gguf-requests.ts';
 import { CHAT_TEMPLATE_CHARACTERS_MAX } from './header-fields.ts';
 import { hubAccess } from './hub-access.ts';
@@ -151,13 +152,18 @@ const mix = z.strictObject({
   /** Names it `_EST`, and runs no model: a table has the sensitivities, and the imatrix's means stand in for Gram matrices. Excludes the others. */
   estimated: z.literal(true).optional(),
 });
-/** One pool of free RAM or VRAM, which must also hold this many tokens of context. */
-export const singleMemory = z.strictObject({ fitsBytes: byteCount, context: count.optional() });
+/** One pool of free RAM or VRAM, which must also hold the KV cache for this many tokens of context. */
+export const singleMemory = z.strictObject({
+  fitsBytes: byteCount,
+  context: count.optional(),
+  cacheType: cacheType.optional(),
+});
 /** The size of a graphics card, and the free RAM beside it. Without RAM, a file fits only if the card holds all layers. */
 export const gpuMemory = z.strictObject({
   vramBytes: byteCount,
   ramBytes: byteCount.optional(),
   context: count.optional(),
+  cacheType: cacheType.optional(),
 });
 export type GpuMemory = z.infer<typeof gpuMemory>;
 export type MemoryLimit = z.infer<typeof singleMemory> | GpuMemory;
@@ -190,6 +196,8 @@ export const quantizeRequest = z.strictObject({
   gpu: gpuMemory.optional(),
   /** The context for the llama.cpp command that ends the run, if no memory is given with it. */
   context: z.number().int().min(1).optional(),
+  /** The type of the KV cache in that command. */
+  cacheType: cacheType.optional(),
   /** Whether types and sizes stand for the best file of their size; without any, for a range of sizes. */
   best: z.literal(true).optional(),
   /** The file of a recipe, or its content (proto/formats/recipe-file.ts); one output for each that it lists. */
@@ -276,7 +284,7 @@ export const quantizeRequest = z.strictObject({
 
 /** Makes a folder that is ready to upload: outputs, card, lockfile and everything that a rebuild needs. */
 export const releaseRequest = quantizeRequest
-  .omit({ kind: true, dryRun: true, context: true })
+  .omit({ kind: true, dryRun: true, context: true, cacheType: true })
   .extend({
     kind: z.literal('release'),
     /** Whether to plan only. */

@@ -12,6 +12,7 @@ const FIELDS = [
   'ram',
   'card',
   'context',
+  'cache',
   'type',
   'effort',
   'folder',

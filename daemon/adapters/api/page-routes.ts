@@ -69,7 +69,6 @@ export interface PageParts {
 const BODY_BYTES_MAX = 64 * 1024;
 /** In the data directory: the folder of the last run that the page has started. */
 const FOLDER_FILE = 'output-folder';
-const CLUSTER_FILE = 'cluster';
 /** The default output folder, relative to the user's home. */
 const DEFAULT_FOLDER = 'quantd-models';
 const CHECKING_POLL_MS = 1000;
@@ -107,7 +106,6 @@ function addSetupRoutes(
       folder: commands.resolvePath(folder || join(homedir(), DEFAULT_FOLDER)),
       hasToken: commands.token !== undefined,
       lan: await readLanState(ask),
-      hasCluster: (await files.read(CLUSTER_FILE)) !== undefined,
     } satisfies PageSetup);
   });
   app.post('/folder', async (context) => {

@@ -85,9 +85,10 @@ export function adviceOn(
   model: Model,
   fits: MemoryLimit | undefined,
   encoders?: Recommendation['mmproj'],
-  tokens = fits?.context,
+  cache: Pick<MemoryLimit, 'context' | 'cacheType'> = {},
 ): Recommendation | undefined {
-  const context = tokens ?? contextOf(model, FITS_CONTEXT);
+  const context = cache.context ?? fits?.context ?? contextOf(model, FITS_CONTEXT);
+  const cacheType = cache.cacheType ?? fits?.cacheType;
   const fitting = fits ? files.filter((file) => spareBytes(model, file, fits) >= 0) : [];
   const file =
     bestWithin(candidatesOf(fitting, model, context), Infinity)?.file ?? recommended(files, model);
@@ -101,15 +102,15 @@ export function adviceOn(
     path,
     bytes,
     context,
-    memoryBytes: memoryBytes(model, file, context),
-    onGpu: onGpu(model, file, context),
-    expertsOnCpu: expertsOnCpu(model, file, context),
+    memoryBytes: memoryBytes(model, file, context, cacheType),
+    onGpu: onGpu(model, file, context, cacheType),
+    expertsOnCpu: expertsOnCpu(model, file, context, cacheType),
     offload: fits && 'vramBytes' in fits ? placeFile(model, file.types, fits).offload : undefined,
     kld: score?.all.kld,
     verdict: score && verdictOf(score.all.kld.value),
     mmproj,
     isReranker: use === 'reranker' || undefined,
-    run: llamaLine(use, args, memoryOptions(model, context)),
+    run: llamaLine(use, args, memoryOptions(model, context, cacheType)),
   };
 }
 

@@ -4,7 +4,7 @@
  *   files with their memory and scores ──▶ bestWithin ──▶ the recommended file
  */
 
-import type { Verdict } from '../../../proto/reports/choice.ts';
+import type { Quality, Verdict } from '../../../proto/reports/choice.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { BEST_SUFFIX, parseFtype } from '../recipe/ftypes.ts';
 
@@ -35,18 +35,27 @@ export function bestWithin<File extends Candidate>(
 
 const POOR: Verdict = { below: Number.MAX_VALUE, text: 'poor: take a smaller model' };
 
+// The KL divergences below which a file has each quality.
+const BOUNDS = { good: 0.08, usable: 0.25, weak: 0.8 } as const;
+
 // Our own scale: each step is about one bit per weight on the models of typical-scores.ts.
 export const verdicts: readonly Verdict[] = [
   { below: 0.005, text: 'as good as the original' },
   { below: 0.025, text: 'very close to the original' },
-  { below: 0.08, text: 'good: a small loss' },
-  { below: 0.25, text: 'usable: a loss that you may notice' },
-  { below: 0.8, text: 'weak: only if nothing larger fits' },
+  { below: BOUNDS.good, text: 'good: a small loss' },
+  { below: BOUNDS.usable, text: 'usable: a loss that you may notice' },
+  { below: BOUNDS.weak, text: 'weak: only if nothing larger fits' },
   POOR,
 ];
 
 export function verdictOf(divergence: number): string {
   return (verdicts.find(({ below }) => divergence < below) ?? POOR).text;
+}
+
+export function qualityOf(divergence: number): Quality {
+  if (divergence < BOUNDS.good) return 'good';
+  if (divergence < BOUNDS.usable) return 'usable';
+  return divergence < BOUNDS.weak ? 'weak' : 'poor';
 }
 
 export const IQ_OR_K: string =

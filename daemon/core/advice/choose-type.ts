@@ -6,11 +6,11 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import {
-  type ChoiceAdvice,
   type ChoiceReport,
   type ChosenType,
   type FileLimits,
   type GpuChoice,
+  isUsable,
   savesSpace,
   type TypeChoice,
 } from '../../../proto/reports/choice.ts';
@@ -32,8 +32,9 @@ import type { ModelSizes } from '../recipe/best.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { requirementsOf } from '../recipe/requirements.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
-import { IQ_OR_K, verdicts } from './choice.ts';
+import { IQ_OR_K, qualityOf, verdicts } from './choice.ts';
 import {
+  cacheTypeOf,
   contextOf,
   expertsOnCpu,
   FITS_CONTEXT,
@@ -44,6 +45,7 @@ import {
 } from './memory.ts';
 import { spareBytes } from './memory-limit.ts';
 import { llamaLine, modelArguments, useOf } from './model-use.ts';
+import { adviseOnRoom } from './more-room.ts';
 import { BANDWIDTH, neededRamGb, type Placement, placeFile } from './offload.ts';
 import { nominalBits, typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
@@ -65,51 +67,37 @@ export const USUAL_TYPE = 'Q4_K_M';
 const RECOMMENDED_BITS_MIN = 4;
 /** A smaller type is worth mentioning if it is this many times as fast as the chosen one. */
 export const SPEEDUP_MIN = 1.3;
-// Enough for a short conversation.
-const SHORT_CONTEXT = 2048;
 
 /** @throws FaultError if the source is quantized already */
 export function chooseType(question: Question): ChoiceReport {
   const { model, name, memory, importance } = question;
   const context = memory.context ?? contextOf(model, FITS_CONTEXT);
+  const cacheType = cacheTypeOf(model, memory.cacheType);
   const planned = OFFERED.flatMap((type) => plansOf(type, question));
-  const choices = planned.map((plan): TypeChoice => {
-    const { ftype, file, layout, bitsPerWeight } = plan;
-    return {
-      ftype: ftype.name,
-      file,
-      bytes: layout.fileBytes,
-      bitsPerWeight,
-      memoryBytes: memoryBytes(model, sizedFile(plan), context),
-      onGpu: onGpu(model, sizedFile(plan), context),
-      expertsOnCpu: expertsOnCpu(model, sizedFile(plan), context),
-      fits: spareBytes(model, sizedFile(plan), memory) >= 0,
-      verdict: typeAdvice[ftype.name],
-    };
-  });
+  const choices = planned.map((plan) => describeType(plan, question, context));
   const { types, fitsBytes, gpu } =
     'vramBytes' in memory
       ? placeTypes(choices, planned, model, memory)
       : { types: choices, fitsBytes: memory.fitsBytes, gpu: undefined };
   const best = types.find(({ fits }) => fits);
   const recommended = gpu && recommendForGpu(types, gpu);
+  const onCard = findOnCard(types, recommended);
   const usable = findUsableSource(planned, question);
   const withCommand = (type: TypeChoice): ChosenType => {
     const source = type.ftype === 'Q8_0' ? usable : undefined;
     const file = source ?? type.file;
     const mmproj = model.encoderBytes === undefined ? undefined : mmprojFile(name, 'F16');
     const args = modelArguments(useOf(model), file, mmproj);
-    const run = llamaLine(useOf(model), args, memoryOptions(model, context));
+    const run = llamaLine(useOf(model), args, memoryOptions(model, context, cacheType));
     return { ...type, file, seconds: undefined, run, ...(source && { isSource: true }) };
   };
-  const shorter = planned.find(
-    (plan) => spareBytes(model, sizedFile(plan), { ...memory, context: SHORT_CONTEXT }) >= 0,
-  )?.ftype.name;
   const longest = contextOf(model, context);
   const notices = [
     usable !== undefined &&
       (recommended ?? best)?.ftype === 'Q8_0' &&
       'this Q8_0 file fits as it is, so there is nothing to make',
+    cacheType !== memory.cacheType &&
+      'llama.cpp cannot quantize a KV cache of this model, so these figures are for the usual one',
     isEncoderOnly(model.shape) &&
       'Q8_0 is the right choice for an embedder or reranker: it is nearly exact, and smaller types save little',
     planned.some(({ fallbacks }) => fallbacks > 0) &&
@@ -117,11 +105,11 @@ export function chooseType(question: Question): ChoiceReport {
     ...(gpu ? speedNotices(best, recommended) : []),
     best?.ftype.startsWith('IQ') === true && IQ_OR_K,
   ].filter((text) => text !== false);
+  const files = planned.map((plan) => sizedFile(plan));
   const advice = [
     longest < context && ({ kind: 'trained-context', tokens: longest } as const),
     importance === undefined && !isEncoderOnly(model.shape) && ({ kind: 'imatrix' } as const),
-    ...adviseOnContext(shorter, best, context),
-    ...(gpu ? [] : adviseOnVram(types, fitsBytes)),
+    ...adviseOnRoom({ model, memory, context, types, files, usualType: USUAL_TYPE }),
   ].filter((one) => one !== false);
   return {
     model: name,
@@ -131,6 +119,7 @@ export function chooseType(question: Question): ChoiceReport {
     fitsBytes,
     gpu,
     context,
+    cacheType,
     isCalibrated: importance !== undefined,
     reference: quantizedReference(model),
     quickChunks: MIX.length,
@@ -140,9 +129,36 @@ export function chooseType(question: Question): ChoiceReport {
     limits: findFileLimits(planned, model, memory),
     best: best && withCommand(best),
     recommended: recommended && withCommand(recommended),
+    onCard: onCard && withCommand(onCard),
     notices,
     advice,
   };
+}
+
+function describeType(plan: OutputPlan, { model, memory }: Question, context: number): TypeChoice {
+  const { ftype, file, layout, bitsPerWeight } = plan;
+  const sized = sizedFile(plan);
+  return {
+    ftype: ftype.name,
+    file,
+    bytes: layout.fileBytes,
+    bitsPerWeight,
+    memoryBytes: memoryBytes(model, sized, context, memory.cacheType),
+    onGpu: onGpu(model, sized, context, memory.cacheType),
+    expertsOnCpu: expertsOnCpu(model, sized, context, memory.cacheType),
+    fits: spareBytes(model, sized, memory) >= 0,
+    verdict: typeAdvice[ftype.name],
+    quality: qualityOf(typicalScores[0]?.divergences[ftype.name] ?? Number.POSITIVE_INFINITY),
+  };
+}
+
+/** The best usable type that stays on the card, if the recommended one does not. */
+function findOnCard(
+  types: readonly TypeChoice[],
+  recommended: TypeChoice | undefined,
+): TypeChoice | undefined {
+  if (!recommended?.offload?.isSplit) return undefined;
+  return types.find((type) => type.fits && !type.offload?.isSplit && isUsable(type));
 }
 
 /** The source's file, if it is a Q8_0 that fits. Publishers leave some tensors in 16 bits, so it may exceed the plan's. */
@@ -230,27 +246,6 @@ function speedNotices(best: TypeChoice | undefined, faster: TypeChoice | undefin
   const speedup = faster.relativeSpeed / best.relativeSpeed;
   if (speedup < SPEEDUP_MIN) return [];
   return [`${faster.ftype} should run about ${speedup.toFixed(1)} times as fast as ${best.ftype}`];
-}
-
-/** @param ftype the best type that fits with a short context */
-function adviseOnContext(
-  ftype: string | undefined,
-  best: TypeChoice | undefined,
-  context: number,
-): ChoiceAdvice[] {
-  if (context <= SHORT_CONTEXT || ftype === undefined || ftype === best?.ftype) return [];
-  return [{ kind: 'shorter-context', tokens: SHORT_CONTEXT, ftype }];
-}
-
-/** Without `--vram`, the memory may still be a graphics card. */
-function adviseOnVram(types: readonly TypeChoice[], fitsBytes: number): ChoiceAdvice[] {
-  const bestOnGpu = types.find(({ onGpu }) => onGpu.gpuBytes <= fitsBytes);
-  const usual = types.find(({ ftype }) => ftype === USUAL_TYPE);
-  const advice: ChoiceAdvice[] = [];
-  if (bestOnGpu !== undefined && bestOnGpu !== types.find(({ fits }) => fits))
-    advice.push({ kind: 'if-vram', ftype: bestOnGpu.ftype, cpuBytes: bestOnGpu.onGpu.cpuBytes });
-  if (usual?.expertsOnCpu !== undefined && !usual.fits) advice.push({ kind: 'card-and-ram' });
-  return advice;
 }
 
 /** From the model's headers alone, without the few keys and types that an imatrix changes. */

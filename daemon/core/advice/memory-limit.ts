@@ -11,5 +11,5 @@ export const VRAM_HINT =
 export function spareBytes(model: Sized, file: SizedFile, limit: MemoryLimit): number {
   if ('vramBytes' in limit) return placeFile(model, file.types, limit).spareBytes;
   const context = limit.context ?? contextOf(model, FITS_CONTEXT);
-  return limit.fitsBytes - memoryBytes(model, file, context);
+  return limit.fitsBytes - memoryBytes(model, file, context, limit.cacheType);
 }

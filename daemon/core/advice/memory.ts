@@ -7,6 +7,7 @@
  */
 
 import type { MemorySplit } from '../../../proto/events/score.ts';
+import { type CacheType, cacheOptions } from '../../../proto/requests/cache-types.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
 import { isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
@@ -25,8 +26,7 @@ export const MACHINES_GB = [
   1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 1024,
 ];
 
-// Keys and values are binary16 unless a user asks for less.
-const ELEMENT_BYTES = 2;
+const CACHE_BLOCKS = { f16: blockTypes.F16, q8_0: blockTypes.Q8_0, q4_0: blockTypes.Q4_0 };
 // llama.cpp's micro-batch size. It allocates its KV cache in steps of 256 positions.
 export const BATCH_TOKENS = 512;
 const CACHE_STEP = 256;
@@ -77,9 +77,14 @@ export function sizedFile(
 }
 
 /** The memory of a run on the CPU alone. No device needs more, so this is what must fit. */
-export function memoryBytes(model: Sized, file: SizedFile, context: number): number {
-  const cache = cacheBytes(model, context);
-  const states = recurrentBytes(model) + CHECKPOINTS * checkpointBytes(model, context);
+export function memoryBytes(
+  model: Sized,
+  file: SizedFile,
+  context: number,
+  cacheType?: CacheType,
+): number {
+  const cache = cacheBytes(model, context, { cacheType });
+  const states = recurrentBytes(model) + CHECKPOINTS * checkpointBytes(model, context, cacheType);
   return (
     file.bytes -
     lazyBytes(model, file.types) +
@@ -98,19 +103,24 @@ export function lazyBytes(model: Sized, types: TensorTypes): number {
 }
 
 /** With all layers on a GPU. Input tables stay on the CPU; a tied one has a copy on the GPU, as the output. */
-export function onGpu(model: Sized, file: SizedFile, context: number): MemorySplit {
+export function onGpu(
+  model: Sized,
+  file: SizedFile,
+  context: number,
+  cacheType?: CacheType,
+): MemorySplit {
   const sizeOf = (table: string): number =>
     tensorBytes(model, file.types, (name) => name === table);
   const tables = sizeOf(tokenEmbedding) + sizeOf(PER_LAYER_TABLE) - lazyBytes(model, file.types);
-  const cpuBytes = tables + hostOverheadBytes(model, context);
+  const cpuBytes = tables + hostOverheadBytes(model, context, cacheType);
   const isTied = !file.types.some(([name]) => name === outputTensor);
   const copy = isTied ? sizeOf(tokenEmbedding) : 0;
-  return { gpuBytes: memoryBytes(model, file, context) - cpuBytes + copy, cpuBytes };
+  return { gpuBytes: memoryBytes(model, file, context, cacheType) - cpuBytes + copy, cpuBytes };
 }
 
 /** Context checkpoints and the program stay in RAM, wherever the layers are. */
-export function hostOverheadBytes(model: Sized, context: number): number {
-  return CHECKPOINTS * checkpointBytes(model, context) + PROGRAM_BYTES;
+export function hostOverheadBytes(model: Sized, context: number, cacheType?: CacheType): number {
+  return CHECKPOINTS * checkpointBytes(model, context, cacheType) + PROGRAM_BYTES;
 }
 
 /** With llama.cpp's `--cpu-moe` too; undefined for a model without experts. */
@@ -118,10 +128,11 @@ export function expertsOnCpu(
   model: Sized,
   file: SizedFile,
   context: number,
+  cacheType?: CacheType,
 ): MemorySplit | undefined {
   const experts = tensorBytes(model, file.types, isOfExperts);
   if (experts === 0) return undefined;
-  const { gpuBytes, cpuBytes } = onGpu(model, file, context);
+  const { gpuBytes, cpuBytes } = onGpu(model, file, context, cacheType);
   return { gpuBytes: gpuBytes - experts, cpuBytes: cpuBytes + experts };
 }
 
@@ -164,8 +175,9 @@ function yarnOptions(model: Sized): string[] {
  * The options with which a program stays within `memoryBytes`. Each names a context, since llama.cpp would take
  * memory for the model's longest one.
  */
-export function memoryOptions(model: Sized, context: number): MemoryOptions {
-  const other = [`-c ${context}`, ...yarnOptions(model)].join(' ');
+export function memoryOptions(model: Sized, context: number, cacheType?: CacheType): MemoryOptions {
+  const cache = cacheOptions(cacheTypeOf(model, cacheType));
+  const other = [`-c ${context}`, ...cache, ...yarnOptions(model)].join(' ');
   const batch =
     needsWholeBatch(model) && context > BATCH_TOKENS ? ` -b ${context} -ub ${context}` : '';
   const hasCheckpoints =
@@ -185,9 +197,9 @@ export function needsWholeBatch(model: Sized): boolean {
 }
 
 /** A context checkpoint copies what llama.cpp cannot rewind: the cache of sliding layers and recurrent states. */
-export function checkpointBytes(model: Sized, context: number): number {
+export function checkpointBytes(model: Sized, context: number, cacheType?: CacheType): number {
   const isCounted = (layer: number): boolean => isSliding(model, layer);
-  return cacheBytes(model, context, { isCounted }) + recurrentBytes(model);
+  return cacheBytes(model, context, { isCounted, cacheType }) + recurrentBytes(model);
 }
 
 /** The convolution inputs and states of recurrent layers, in binary32; they do not grow with the context. */
@@ -202,10 +214,12 @@ export function loadedLayers(model: Sized): number[] {
   return Array.from({ length: Math.min(blocks, LAYERS_MAX) }, (_, layer) => layer);
 }
 
-/** The KV cache or the recurrent state of one layer. */
-export function layerStateBytes(model: Sized, layer: number, context: number): number {
-  const isCounted = (other: number): boolean => other === layer;
-  return cacheBytes(model, context, { isCounted }) + recurrentBytes(model, [layer]);
+/** The KV cache or the recurrent state of each loaded layer. */
+export function layerStateBytes(model: Sized, context: number, cacheType?: CacheType): number[] {
+  const caches = layerCacheBytes(model, context, cacheType);
+  return loadedLayers(model).map(
+    (layer) => (caches.get(layer) ?? 0) + recurrentBytes(model, [layer]),
+  );
 }
 
 /** Of one layer: LFM's convolution, GLM's linear attention, or else Mamba's and Qwen's. */
@@ -248,29 +262,67 @@ export function contextOf(model: Sized, wanted: number): number {
 // A header may claim any number; no model has a tenth of these.
 const LAYERS_MAX = 4096;
 
+interface CacheChoice {
+  readonly isCounted?: (layer: number) => boolean;
+  readonly cacheType?: CacheType | undefined;
+}
+
 /** Keys and values of all layers; none for a model without attention. */
 export function cacheBytes(
   model: Sized,
   context: number,
-  { isCounted = (_layer: number): boolean => true } = {},
+  { isCounted = () => true, cacheType }: CacheChoice = {},
 ): number {
-  const at = (name: string, layer?: number) => numberAt(model, `attention.${name}`, layer);
-  // Layers that share the keys and values of others come last and hold none.
-  const layers = (numberAt(model, 'block_count') ?? 0) - (at('shared_kv_layers') ?? 0);
-  const window = Math.min(context, (at('sliding_window') ?? context) + BATCH_TOKENS);
-  let bytes = 0;
-  for (let layer = 0; layer < Math.min(layers, LAYERS_MAX); layer++) {
-    if (!isCounted(layer) || !hasAttention(model, layer)) continue;
-    const heads = at('head_count', layer) ?? 0;
-    const slides = isSliding(model, layer);
-    const widthOf = (name: string): number =>
-      (slides ? at(`${name}_swa`) : undefined) ?? at(name) ?? hiddenOf(model) / heads;
-    const positions = Math.ceil((slides ? window : context) / CACHE_STEP) * CACHE_STEP;
-    const width = widthOf('key_length') + (isLatent(model) ? 0 : widthOf('value_length'));
-    const kvHeads = at('head_count_kv', layer) ?? heads;
-    bytes += countVisits(model, layer) * positions * kvHeads * width * ELEMENT_BYTES;
-  }
-  return bytes;
+  const counted = [...layerCacheBytes(model, context, cacheType)].filter(([layer]) =>
+    isCounted(layer),
+  );
+  return counted.reduce((sum, [, bytes]) => sum + bytes, 0);
+}
+
+function layerCacheBytes(
+  model: Sized,
+  context: number,
+  cacheType: CacheType | undefined,
+): Map<number, number> {
+  const { blockBytes, blockElements } = CACHE_BLOCKS[cacheTypeOf(model, cacheType) ?? 'f16'];
+  const sliding = numberAt(model, 'attention.sliding_window') ?? context;
+  const window = Math.min(context, sliding + BATCH_TOKENS);
+  const bytesOf = (layer: number): number => {
+    const { heads, widths } = headsOf(model, layer);
+    const tokens = isSliding(model, layer) ? window : context;
+    const positions = Math.ceil(tokens / CACHE_STEP) * CACHE_STEP;
+    const width = widths.reduce((sum, each) => sum + each, 0);
+    return (countVisits(model, layer) * positions * heads * width * blockBytes) / blockElements;
+  };
+  return new Map(cachedLayers(model).map((layer) => [layer, bytesOf(layer)]));
+}
+
+/** `wanted`, if the model has a KV cache that llama.cpp can quantize: each head must consist of whole blocks. */
+export function cacheTypeOf(model: Sized, wanted: CacheType | undefined): CacheType | undefined {
+  if (wanted === undefined || isEncoderOnly(model.shape)) return undefined;
+  const { blockElements } = CACHE_BLOCKS[wanted];
+  const widths = cachedLayers(model).flatMap((layer) => headsOf(model, layer).widths);
+  const isWhole = widths.every((width) => width % blockElements === 0);
+  return widths.length > 0 && isWhole ? wanted : undefined;
+}
+
+/** Layers that share the keys and values of others come last and hold none. */
+function cachedLayers(model: Sized): number[] {
+  const shared = numberAt(model, 'attention.shared_kv_layers') ?? 0;
+  const end = (numberAt(model, 'block_count') ?? 0) - shared;
+  return loadedLayers(model).filter((layer) => layer < end && hasAttention(model, layer));
+}
+
+/** The number of a layer's KV heads, and the widths of a head's key and value. */
+function headsOf(model: Sized, layer: number): { heads: number; widths: number[] } {
+  const at = (name: string, index?: number) => numberAt(model, `attention.${name}`, index);
+  const queryHeads = at('head_count', layer) ?? 0;
+  const widthOf = (name: string): number =>
+    (isSliding(model, layer) ? at(`${name}_swa`) : undefined) ??
+    at(name) ??
+    hiddenOf(model) / queryHeads;
+  const names = isLatent(model) ? ['key_length'] : ['key_length', 'value_length'];
+  return { heads: at('head_count_kv', layer) ?? queryHeads, widths: names.map(widthOf) };
 }
 
 /** Each pass through a looped layer has its own keys and values. */

@@ -64,7 +64,11 @@ export interface Placement {
 
 export function placeFile(model: Sized, types: TensorTypes, memory: GpuMemory): Placement {
   const context = memory.context ?? contextOf(model, FITS_CONTEXT);
-  const { tableBytes, dense, experts } = splitIntoParts(model, types, context);
+  const { tableBytes, dense, experts } = splitIntoParts(
+    model,
+    types,
+    layerStateBytes(model, context, memory.cacheType),
+  );
   const parts = [...dense, ...experts];
   const buffers = computeBuffers(model, context, experts);
   // llama.cpp puts the encoders on the card as a whole.
@@ -75,7 +79,7 @@ export function placeFile(model: Sized, types: TensorTypes, memory: GpuMemory): 
   const buffer = isSplit ? buffers.split : buffers.whole;
   const onCard = takeWithin(parts, usable - buffer.gpuBytes);
   const inRam = parts.slice(onCard.length);
-  const hostBytes = hostOverheadBytes(model, context);
+  const hostBytes = hostOverheadBytes(model, context, memory.cacheType);
   const cache = {
     mebibytes: Math.floor((usable - buffers.split.gpuBytes - sumBytes(dense)) / MIB),
     ramBytes: sumBytes(experts) + tableBytes + buffers.split.cpuBytes + hostBytes,
@@ -112,7 +116,7 @@ export function neededRamGb({ cpuBytes, hostBytes }: Offload): number {
 }
 
 /** The card takes the output, then the layers from the last one down, then their experts from the first one up. */
-function splitIntoParts(model: Sized, types: TensorTypes, context: number) {
+function splitIntoParts(model: Sized, types: TensorTypes, stateBytes: readonly number[]) {
   const layers = loadedLayers(model).map((): Tensor[] => []);
   const head: Tensor[] = [];
   const tables: Tensor[] = [];
@@ -126,7 +130,7 @@ function splitIntoParts(model: Sized, types: TensorTypes, context: number) {
   }
   const denseLayers = layers.map((tensors, layer): Part => {
     const weights = sumBytes(tensors.filter(({ name }) => !isOfExperts(name)));
-    return { bytes: weights + layerStateBytes(model, layer, context), activeBytes: weights };
+    return { bytes: weights + (stateBytes[layer] ?? 0), activeBytes: weights };
   });
   const activeShare =
     (numberAt(model, 'expert_used_count') ?? 1) / (numberAt(model, 'expert_count') || 1);

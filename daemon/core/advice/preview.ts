@@ -75,7 +75,7 @@ function listAlternatives(
   const alternatives: Alternative[] = [];
   const reason = whyRecommended(report, files);
   if (reason !== undefined && report.recommended !== undefined && 'vramBytes' in memory) {
-    const card = gpuArguments({ vramBytes: memory.vramBytes, context: memory.context });
+    const card = gpuArguments({ ...memory, ramBytes: undefined });
     const quick = ['--calibration', 'default', '--chunks', String(report.quickChunks)];
     const type = ['--type', report.recommended.ftype];
     const options = [...type, ...card, ...(command.best ? ['--best'] : quick)];

@@ -252,13 +252,20 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const rival = kept ?? ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
   const gpu =
     'vramBytes' in size
-      ? { vramBytes: size.vramBytes, ramBytes: size.ramBytes, context: size.context }
+      ? {
+          vramBytes: size.vramBytes,
+          ramBytes: size.ramBytes,
+          context: size.context,
+          cacheType: size.cacheType,
+        }
       : mixing.gpu;
   const placement = gpu && placeFile(mixing.model, [...rival.types], gpu);
   const shares = placement?.shares;
   // If the card holds a type alone, it must hold that type's mix too.
   const staysOnCard = gpu !== undefined && 'type' in size && !placement?.offload.isSplit;
-  const cardLimit = staysOnCard ? { vramBytes: gpu.vramBytes, context: gpu.context } : undefined;
+  const cardLimit = staysOnCard
+    ? { vramBytes: gpu.vramBytes, context: gpu.context, cacheType: gpu.cacheType }
+    : undefined;
   return {
     name: ftype.name + suffixOf(size),
     ftype,

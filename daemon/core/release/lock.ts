@@ -157,6 +157,7 @@ export function requestedOptionsOf(
     isForecast,
     keepExisting,
     context,
+    cacheType,
     assembly,
     sizes,
     best,

@@ -11,6 +11,7 @@ import { canImprove, listJobs } from '../../../proto/reports/choice-options.ts';
 import type { ChooseRequest } from '../../../proto/requests/recipe-requests.ts';
 import {
   calibrationRequest,
+  type MemoryLimit,
   type MixSize,
   type QuantizeRequest,
   quantizeRequest,
@@ -91,13 +92,11 @@ async function answer(
       const withMmproj = { ...calibrated, mmproj: 'auto' } as const;
       const whole = await withEncoders(described, withMmproj, session.source, drain);
       const report = chooseType({ ...whole, memory, importance, sourceFile });
-      const { best, recommended } = report;
       const complete = (timed: ChoiceReport): CompleteChoice => ({
         ...timed,
         jobs: listJobs(timed, memory.context, remote !== undefined),
         encoders: whole.encoders ? 'kept' : isTextOnly(whole) ? 'dropped' : undefined,
       });
-      if (best === undefined) return complete(report);
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);
       const checkTokenizer = once(async () => vocabularyOf(described.model));
       // Each command would read the headers again, and `plan` counts that too.
@@ -124,19 +123,42 @@ async function answer(
         const request = requestWith({ sizes: [size], best: true, calibration, scoreChunks });
         return await unlessRefused(time(request, excerptChunks(calibration.ctx)));
       };
-      const largest = { best: await timeType(best), mix: await timeMix(best, memory) };
-      if (recommended === undefined) return complete({ ...report, ...largest });
-      return complete({
-        ...report,
-        ...largest,
-        recommended: recommended.ftype === best.ftype ? largest.best : await timeType(recommended),
-        recommendedMix: await timeMix(recommended, { type: recommended.ftype }),
-      });
+      return complete(await addTimes(report, memory, { timeType, timeMix }));
     } finally {
       // Deletes what was downloaded.
       await session.source.remote?.forget(true);
     }
   });
+}
+
+interface Timers {
+  timeType(type: ChosenType): Promise<ChosenType>;
+  /** Undefined if the model allows no such mix. */
+  timeMix(type: ChosenType, size: MixSize): Promise<ChoiceReport['mix']>;
+}
+
+/** Times each offered file once. */
+async function addTimes(
+  report: ChoiceReport,
+  memory: MemoryLimit,
+  { timeType, timeMix }: Timers,
+): Promise<ChoiceReport> {
+  const { recommended, onCard, gpu } = report;
+  if (report.best === undefined) return report;
+  const [best, mix] = [await timeType(report.best), await timeMix(report.best, memory)];
+  if (recommended === undefined) return { ...report, best, mix };
+  const timeOther = async (type: ChosenType) => (type.ftype === best.ftype ? best : timeType(type));
+  const timed = {
+    ...report,
+    best,
+    mix,
+    recommended: await timeOther(recommended),
+    recommendedMix: await timeMix(recommended, { type: recommended.ftype }),
+  };
+  if (onCard === undefined) return timed;
+  const card = { ...memory, ramBytes: undefined };
+  const onCardMix = gpu?.ramBytes === undefined ? mix : await timeMix(onCard, card);
+  return { ...timed, onCard: await timeOther(onCard), onCardMix };
 }
 
 /** As a plan estimates it, but with one task for each tensor: the largest models would have a million. */

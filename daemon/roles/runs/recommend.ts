@@ -176,10 +176,13 @@ function chooseFile(
   sizes: readonly MixSize[],
 ): Recommendation | undefined {
   const { request } = run.spec;
-  const { gpu, context }: Pick<QuantizeRequest, 'gpu' | 'context'> =
+  const { gpu, context, cacheType }: Pick<QuantizeRequest, 'gpu' | 'context' | 'cacheType'> =
     request.kind === 'quantize' ? request : {};
   const memory = gpu ?? sizes.find(isMemoryLimit);
-  return adviceOn(files, run.described.model, memory, firstMmproj(run, result), context);
+  return adviceOn(files, run.described.model, memory, firstMmproj(run, result), {
+    context,
+    cacheType,
+  });
 }
 
 function describeFiles(run: PassInputs, result: RunResult, scores: Scores) {

@@ -90,7 +90,8 @@ export async function runCommand(
       const all = await addBetterPlainTypes(run, { result, scores }, makeAndFinish);
       result = all.result;
       recommend(run, result, all.scores, command.sizes);
-    } else if (isEmbedder(run.described.model) || 'context' in command) recommend(run, result);
+    } else if (isEmbedder(run.described.model) || 'context' in command || 'cacheType' in command)
+      recommend(run, result);
     await finishRun(run, result);
   });
 }

@@ -6,12 +6,14 @@
 
 import { codeBlock, codeText, markdownText, posixWord } from '../../../../proto/encoding/escape.ts';
 import type { Figure, FileScore } from '../../../../proto/events/score.ts';
+import { cacheOptions } from '../../../../proto/requests/cache-types.ts';
 import { memoryArgument } from '../../../../proto/requests/memory-arguments.ts';
 import type { GpuMemory } from '../../../../proto/requests/requests.ts';
 import { sizeText } from '../../../../proto/sizes.ts';
 import { byMemory, usable } from '../../advice/best-file.ts';
 import { IQ_OR_K, verdictOf } from '../../advice/choice.ts';
 import {
+  cacheTypeOf,
   contextOf,
   expertsOnCpu,
   FITS_CONTEXT,
@@ -170,10 +172,11 @@ function describePlacement(rows: readonly CardRow[], model: Sized, usual: GpuMem
   const lines = rows.map(({ name, types, gpu = usual }) => {
     const { gpuBytes, cpuBytes } = placeFile(model, types, gpu).offload;
     const context = gpu.context ?? contextOf(model, FITS_CONTEXT);
+    const cache = cacheOptions(cacheTypeOf(model, gpu.cacheType));
     return [
       markdownText(name),
       memoryText(gpu.vramBytes),
-      `\`-c ${context}\``,
+      `\`${[`-c ${context}`, ...cache].join(' ')}\``,
       sizeText(gpuBytes),
       sizeText(cpuBytes),
     ];

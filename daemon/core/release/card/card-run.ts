@@ -41,7 +41,8 @@ export function runSection(
 ): string {
   const row = recommended(rows, model);
   if (row === undefined) return '';
-  const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
+  const { cacheType } = row.gpu ?? gpu ?? {};
+  const options = memoryOptions(model, contextOf(model, FITS_CONTEXT), cacheType);
   const memory = MACHINES_GB[byMemory(rows, model).indexOf(row)];
   const why = memory === undefined || rows.length === 1 ? '' : `, the best file for ${memory} GB`;
   const [file] = row.files;
