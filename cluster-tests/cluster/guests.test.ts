@@ -229,6 +229,10 @@ test('a guest cannot reach or discover the other machines of the trusted cluster
   const view = await ada.view();
   expect(view.members.map(({ name }) => name)).toEqual(['nas', 'ada']);
   expect([view.listens, openPorts(ada.pid)]).toEqual([[], []]);
+  for (const change of [[], ['--threads', '0']]) {
+    const { stderr } = await runQuantd(['limits', 'ada', ...change], nas);
+    expect(stderr).toContain("a guest's limits are its own");
+  }
   await ada.stop();
 
   // With all that the guest has, and a program that is curious.

@@ -158,10 +158,8 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
     await look(page, 'mac');
 
     await enter(page, 'RAM', '8');
-    await sees(
-      page,
-      /Even the smallest file needs [\d.]+\sGiB of RAM.* \d+\sGB of RAM would be enough/,
-    );
+    await sees(page, /Even the smallest file needs [\d.]+\sGiB of RAM/);
+    await sees(page, /For a usable file .* \d+\sGB of RAM would be enough/);
     expect(await startButton(page).count()).toBe(0);
     await look(page, 'no-fit');
     await enter(page, 'RAM', 'lots');
