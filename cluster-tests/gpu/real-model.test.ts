@@ -15,8 +15,8 @@ import { expectAllOnCard, isWithoutEmulator, withEmulatedCard } from './emulated
 
 const TITLE = 'a published model on a card';
 const MINUTES_MAX = 90;
-// Less than the output matrix takes.
-const MEMORY_BYTES = 64 << 20;
+// Less than the model takes. The card must hold one job of the embeddings, which has four million weights.
+const MEMORY_BYTES = 160 << 20;
 
 describe.skipIf(isWithoutEmulator(TITLE) || (await isWithoutRealModel(TITLE)))(TITLE, () => {
   const timeoutMs = MINUTES_MAX * 60_000;
