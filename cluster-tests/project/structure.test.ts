@@ -123,7 +123,6 @@ describe('layers', () => {
       'cli: preact',
       'cli: preact/hooks',
       'cli: tar',
-      'cli: uplot',
       'cli: zod',
       'proto: @exodus/bytes/encoding-lite.js',
       'proto: protobufjs/minimal.js',
