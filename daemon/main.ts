@@ -206,6 +206,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
     ports: service.ports,
     runs: service.runs,
     runsDirectory: service.runsDirectory,
+    workFolders: service.workFolders,
     log,
     isHelping: () => (working?.works.size ?? 0) > 0,
     workCount: () => working?.works.begunCount ?? 0,

@@ -6,11 +6,12 @@ import { UNDO_FOLDER } from '../proto/formats/undo-log.ts';
 import { openDurableFiles, openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFolderFiles } from './adapters/disk/folder-files.ts';
 import { openOutputDirectory, peekOutput } from './adapters/disk/output-files.ts';
+import { WorkFolders } from './adapters/disk/work-folders.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import type { MachineLimits } from './limits/machine-limits.ts';
 import type { Gpu } from './ports/gpu.ts';
-import type { Log } from './ports/index.ts';
+import type { DurableFolders, Log } from './ports/index.ts';
 import { GpuGuard } from './roles/gpu/gpu-guard.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import type { RunPeers } from './run-carrier.ts';
@@ -37,7 +38,7 @@ export async function openGpuGuard(options: GuardOptions): Promise<GpuGuard> {
     log,
     sha256,
     files: openDurableFiles(at(UNDO_FOLDER)),
-    measurements: tools.measurements,
+    measurements: withWorkFolders(tools.measurements, new WorkFolders(settings.dataDirectory)),
     finished: tools.finished,
     placements: openDurableFolders(at('placements')),
     assignments: openDurableFolders(at(ASSIGNMENTS_FOLDER)),
@@ -58,4 +59,18 @@ export async function openGpuGuard(options: GuardOptions): Promise<GpuGuard> {
   // The card follows the same change, perhaps after this function.
   limits.store.changes.add(() => queueMicrotask(announce));
   return guard;
+}
+
+/** What a card has miscomputed may also be in the work folder of a run. */
+function withWorkFolders(measurements: DurableFolders, workFolders: WorkFolders): DurableFolders {
+  const open: DurableFolders['open'] = async (id) => {
+    const own = await measurements.open(id);
+    const drop = async (): Promise<void> => {
+      await own.drop();
+      for (const { path } of await workFolders.list())
+        await (await openDurableFolders(join(path, 'measurements')).open(id)).drop();
+    };
+    return { ...own, drop };
+  };
+  return { ...measurements, open };
 }

@@ -4,7 +4,6 @@
  *   RunQueue ──▶ RunCarrier ──▶ roles/gpu/ ──▶ roles/spread/spread-run.ts, or limits/run-turns.ts ──▶ roles/start-run.ts
  */
 
-import { join } from 'node:path';
 import { withoutTextNames } from '../proto/encoding/redact.ts';
 import type { Report, RunEvent } from '../proto/events/events.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
@@ -31,13 +30,14 @@ import type { Watches } from './overview/watches.ts';
 import type { Network } from './ports/index.ts';
 import type { GpuGuard } from './roles/gpu/gpu-guard.ts';
 import { Costs } from './roles/runs/costs.ts';
-import { DiskTooSmall } from './roles/runs/disk-space.ts';
+import { DiskTooSmall, MoveWork } from './roles/runs/disk-space.ts';
 import { findNamedOutput } from './roles/runs/output-paths.ts';
 import { outputFaults } from './roles/shared/faults.ts';
 import { isWorking } from './roles/shared/offers.ts';
 import type { Dispatcher } from './roles/spread/dispatcher.ts';
 import { spreadAndPublish } from './roles/spread/spread-and-publish.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
+import { RunWork, type WorkParts } from './run-work.ts';
 
 export interface RunPeers {
   /** The network for this machine's runs, without paused machines; undefined if it may not give leases. */
@@ -51,7 +51,7 @@ export interface RunPeers {
   readonly probed: () => Promise<void>;
 }
 
-interface CarrierParts {
+interface CarrierParts extends WorkParts {
   readonly ports: StartPorts;
   /** Undefined if the daemon belongs to no network. */
   readonly peers: RunPeers | undefined;
@@ -68,6 +68,7 @@ interface OpenRun {
   readonly ports: StartPorts;
   readonly report: Report;
   readonly drain: AbortSignal;
+  readonly work: RunWork;
   /** Whether no other machine may take part. */
   readonly isAlone?: boolean;
 }
@@ -106,7 +107,8 @@ export class RunCarrier {
     const { ports: own, peers, watches, log, spent } = this.#parts;
     const named = findNamedOutput(request, own);
     const command = identifyCommand(own.sha256, request, own.build.version, named?.file);
-    const commandPorts = { ...own, command };
+    const work = await RunWork.open(this.#parts, request);
+    const commandPorts = { ...own, command, measurements: work.measurements };
     const costs = new Costs(commandPorts, spent);
     const watch = watches.begin(run, request, () => costs.now(), report);
     const masked = (text: string): string => withoutTextNames(text, [request]);
@@ -122,19 +124,23 @@ export class RunCarrier {
       report({ type: 'notice', text: `the log cannot be written: ${log.loss}` });
     const owner = SHARED_KINDS.includes(request.kind) ? peers?.worksFor() : undefined;
     if (owner !== undefined) note({ type: 'notice', text: aloneNotice(owner) });
+    let isDone = false;
     try {
       await peers?.probed();
       const ports = { ...commandPorts, ...costs.ports, watch };
-      await this.#guard({ request, ports, report: note, drain }, (open) =>
+      await this.#guard({ request, ports, report: note, drain, work }, (open) =>
         this.#attempt(open, { run, isSpread, isBeside }, report),
       );
+      isDone = true;
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       log.write('info', `${request.kind} is done after ${seconds} s`, { run });
-    } catch (error) {
+    } catch (cause) {
+      const error = await work.explain(cause);
       const { level, why } = describeEnd(error, request);
       log.write(level, `${request.kind} has ended: ${masked(why)}`, { run });
       throw request.kind === 'update' ? faultOfUpdate(error) : error;
     } finally {
+      await work.close(isDone);
       watches.end(run, !isTrial(request));
     }
   }
@@ -158,6 +164,7 @@ export class RunCarrier {
     await gpuGuard.carry(command, ({ isCpuOnly, mustOverwrite, ...next }) =>
       attempt({
         ...next,
+        work: open.work,
         request:
           mustOverwrite && 'overwrite' in request ? { ...request, overwrite: true } : request,
         ports: isCpuOnly ? withoutOthers(next.ports) : next.ports,
@@ -204,6 +211,7 @@ export class RunCarrier {
           ports: computes ? ports : { ...ports, offer: idle },
           report,
           drain,
+          work: open.work,
         }),
     );
   }
@@ -233,15 +241,22 @@ export class RunCarrier {
     };
   }
 
-  /** Tries again without the cached sources if their disk is full. */
-  async #start({ request, ports, report, drain }: OpenRun): Promise<void> {
-    await startRun(request, ports, report, drain).catch(async (error: unknown) => {
-      const downloads = join(ports.dataDirectory, 'hub');
-      if (isTrial(request) || !(await isDiskFull(error, downloads))) throw error;
+  /** Starts again if the run moves its work, or if cached sources take the space that it needs. */
+  async #start(open: OpenRun, mayTrim = true): Promise<void> {
+    const { request, ports, report, drain, work } = open;
+    try {
+      await startRun(request, await work.place(ports), report, drain);
+    } catch (error) {
+      if (error instanceof MoveWork) {
+        await work.move(error, report);
+        return await this.#start(open, mayTrim);
+      }
+      const { downloads } = work;
+      if (!mayTrim || isTrial(request) || !(await isDiskFull(error, downloads))) throw error;
       if (!(await trimSourceCache(downloads, 0, placeOf(request)))) throw error;
       report({ type: 'notice', text: 'deleted cached sources to make room' });
-      await startRun(request, ports, report, drain);
-    });
+      await this.#start(open, false);
+    }
   }
 }
 

@@ -28,6 +28,7 @@ import { openReleaseFolder } from './adapters/disk/release-folder.ts';
 import { readHistory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source/source-directory.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
+import { WorkFolders } from './adapters/disk/work-folders.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import { listReleases } from './adapters/hub/list-releases.ts';
 import type { Allowance } from './adapters/hub/open-hub.ts';
@@ -99,6 +100,7 @@ export class Service implements LocalService {
   readonly builder: Builder;
   readonly dispatcher: Dispatcher;
   readonly gpuGuard: GpuGuard;
+  readonly workFolders: WorkFolders;
   readonly #settings: Settings;
   readonly #kernels: Addon;
   readonly #log: LogFile;
@@ -110,6 +112,7 @@ export class Service implements LocalService {
   constructor(options: ServiceOptions) {
     const { settings, kernels, sha256, clock, peers, tools, log, helps } = options;
     this.gpuGuard = options.gpuGuard;
+    this.workFolders = new WorkFolders(settings.dataDirectory);
     this.#helps = helps;
     this.#limits = options.limits;
     this.#settings = settings;
@@ -203,7 +206,7 @@ export class Service implements LocalService {
     const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
     if (!isHubSource(source)) return openSource(source, { ...hashing, signal, notify });
     this.#log.hide(access.token);
-    const directory = join(dataDirectory, 'hub');
+    const directory = options.downloads ?? join(dataDirectory, 'hub');
     return openHub(source, {
       ...hashing,
       hashPieces: (...asked) => this.#kernels.sha256Pieces(...asked),
@@ -261,6 +264,8 @@ export class Service implements LocalService {
       gpuGuard: this.gpuGuard,
       log,
       spent: () => kernels.spent(),
+      workFolders: this.workFolders,
+      mapFile: kernels.mapFile,
     });
     return new RunQueue({
       records,
@@ -286,8 +291,8 @@ export class Service implements LocalService {
     }
   }
 
-  describeModel(path: string): Promise<GgufModelReport | undefined> {
-    return describeModel(path, this.#ports);
+  describeModel(path: string, mmproj?: string): Promise<GgufModelReport | undefined> {
+    return describeModel(path, this.#ports, mmproj);
   }
 
   listReleases(pattern: string, hub: HubAccess, signal: AbortSignal): Promise<string[]> {

@@ -1,5 +1,7 @@
 /** Reads the names that publishers give the GGUFs of a repository: which are models, and of which type. */
 
+import { MMPROJ_TYPES } from './requests/mmproj-types.ts';
+
 const PART = /-(\d{5})-of-\d{5}(?=\.gguf$)/;
 /** Before llama.cpp could split files, publishers cut large ones into pieces that must be concatenated. */
 const PIECE = /\.gguf(?:\.part\d+(?:of\d+)?|-split-[a-z]+|\.[a-z]{2}|\.\d+)$/i;
@@ -17,6 +19,56 @@ export function listModelFiles(paths: readonly string[]): string[] {
     const isFirst = Number(PART.exec(path)?.[1] ?? 1) === 1;
     return path.endsWith('.gguf') && isFirst && !isImatrix && !COMPANION.test(path);
   });
+}
+
+const MMPROJ = /mmproj[^/]*\.gguf$/i;
+
+const folderOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
+
+/** The model in the name of a file, without type and punctuation; empty for `mmproj-model-f16.gguf`. */
+function modelIn(path: string): string {
+  const words = path
+    .slice(folderOf(path).length)
+    .replace(PART, '')
+    .replace(TYPE, '')
+    .toLowerCase()
+    .split(/[^\p{L}\p{N}]+/u);
+  return words.filter((word) => !['mmproj', 'model', 'ud', 'i1', 'gguf'].includes(word)).join('');
+}
+
+export interface NearFiles {
+  /** The GGUFs around the model, itself included. */
+  readonly paths: readonly string[];
+  /** A repository has one model, whatever its files are called. */
+  readonly isRepository: boolean;
+}
+
+/**
+ * The mmproj files of a model, the usual type first. Another model's encoders would give wrong answers, so one that
+ * names no model is `unsure` if the folder has several.
+ * @param name the model's own, which quantd gives to its outputs
+ */
+export function findMmprojs(
+  named: string,
+  name: string,
+  { paths, isRepository }: NearFiles,
+): { readonly own: readonly string[]; readonly unsure: readonly string[] } {
+  const models = [modelIn(named), modelIn(name)];
+  const isOwn = (path: string): boolean => models.includes(modelIn(path));
+  const rank = (path: string): number => {
+    const stated = typeInName(path);
+    const at = MMPROJ_TYPES.findIndex((type) => stated?.startsWith(type));
+    return at < 0 ? MMPROJ_TYPES.length : at;
+  };
+  const all = paths.filter((path) => MMPROJ.test(path)).sort((a, b) => rank(a) - rank(b));
+  const beside = all.filter((path) => folderOf(path) === folderOf(named));
+  const near = beside.length > 0 ? beside : all;
+  if (near.some(isOwn)) return { own: near.filter(isOwn), unsure: [] };
+  const unnamed = near.filter((path) => modelIn(path) === '');
+  const isAlone = listModelFiles(paths).every(isOwn);
+  if (isRepository && isAlone) return { own: near, unsure: [] };
+  if (unnamed.length > 0 && (isRepository || isAlone)) return { own: unnamed, unsure: [] };
+  return { own: [], unsure: isRepository || isAlone ? near : unnamed };
 }
 
 /** The last type in a path, in capitals. An earlier one belongs to the model's name, or to a folder. */

@@ -32,6 +32,9 @@ export type Remedy =
 
 export const step = (text: string): Remedy => ({ kind: 'step', text });
 
+/** @param drive its mount point, or its letter */
+export const freeSpaceOn = (drive: string): Remedy => step(`free some space on the drive ${drive}`);
+
 /** The remedies that many faults share. */
 export const remedies = {
   token: { kind: 'token' },

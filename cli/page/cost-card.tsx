@@ -89,7 +89,10 @@ function downloadText({ downloadBytes, stream }: RunEstimate): string {
   return `${bytesText(downloadBytes)}${isRepeated ? ', partly repeated to save space' : ''}`;
 }
 
-function diskText({ peers, outputBytes }: RunEstimate): string {
+function diskText({ peers, outputBytes, drives = [] }: RunEstimate): string {
   const own = peers.find(({ isLocal }) => isLocal);
-  return `${bytesText(Math.max(outputBytes, own?.diskBytes ?? 0))} while it runs`;
+  const amounts = drives.map(({ path, bytes }) => `${bytesText(bytes)} on ${path}`);
+  if (amounts.length > 1) return `${amounts.join(' and ')} while it runs`;
+  const where = drives[0] ? ` on ${drives[0].path}` : '';
+  return `${bytesText(Math.max(outputBytes, own?.diskBytes ?? 0))}${where} while it runs`;
 }

@@ -121,9 +121,12 @@ function refusalText({ machine, pause, isRemote, mayWorkOvertime }: PauseView): 
 
 function Space({ name, space }: { name: string; space: MachineLine['memory'] }) {
   const { offered, used, needed } = space;
+  // The offered disk space does not limit what this machine's own runs have stored.
+  const diskTaker = needed === undefined ? 'runs of other machines' : 'the run';
+  const taker = name === 'disk' ? diskTaker : 'it';
   const parts = [
     used !== undefined && `quantd uses ${bytesText(used)}`,
-    offered !== undefined && `it may take ${bytesText(offered)}`,
+    offered !== undefined && `${taker} may take ${bytesText(offered)}`,
     needed !== undefined && `the run needs at least ${bytesText(needed)}`,
   ].filter((text) => text !== false);
   if (parts.length === 0) return null;

@@ -106,7 +106,7 @@ function useOutcomes({ runs }: Overview) {
   const version = `${actions} ${runs.map(({ run, state, since }) => [run, state, since])}`;
   return {
     results: usePolled<PageResult[]>('results', version) ?? [],
-    failures: useResource<PageFailure[]>('failures', version) ?? [],
+    failures: usePolled<PageFailure[]>('failures', version) ?? [],
     onChange: () => setActions((count) => count + 1),
   };
 }

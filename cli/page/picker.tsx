@@ -167,7 +167,9 @@ interface EntriesProps {
 function Entries({ listing, hasFiles, onEnter }: EntriesProps) {
   const list = useRef<HTMLUListElement>(null);
   const entries = listing?.entries.filter(({ kind }) => hasFiles || kind !== 'gguf') ?? [];
-  const enter = (entry: FolderEntry): void => {
+  const enter = (entry: FolderEntry, clicks: number): void => {
+    // The second click of a double click lands on an entry of the folder that the first has opened.
+    if (clicks > 1) return;
     // The button disappears with its folder, and would take the keyboard's focus with it.
     list.current?.focus();
     list.current?.scrollTo(0, 0);
@@ -182,7 +184,7 @@ function Entries({ listing, hasFiles, onEnter }: EntriesProps) {
       )}
       {entries.map((entry) => (
         <li key={entry.path}>
-          <button type="button" class="plain" onClick={() => enter(entry)}>
+          <button type="button" class="plain" onClick={({ detail }) => enter(entry, detail)}>
             <Icon name={entry.kind === 'gguf' ? 'file' : 'folder'} />
             <span>{entry.name}</span>
             {hasFiles && entry.kind === 'model' && <span class="badge">model</span>}

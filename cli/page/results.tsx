@@ -6,6 +6,7 @@ import { bytesText } from '../../proto/sizes.ts';
 import { errorChangeText } from '../format.ts';
 import { sinceText } from '../views/overview-view.ts';
 import { Imports } from './imports.tsx';
+import { Action } from './shared/action.tsx';
 import { Copy } from './shared/copy.tsx';
 import { Icon } from './shared/icon.tsx';
 import { capitalize } from './shared/sentences.ts';
@@ -30,12 +31,14 @@ function sizeText({ bytes, parts }: RunResult): string {
 /** A result of the latest run. */
 export function LatestResult({ result, onChange }: ResultProps) {
   const { file, state, score, gain, usage } = result;
+  const modelState = result.mmproj?.modelState ?? state;
   const [grade = '', ...remarks] = score?.verdict.split(': ') ?? [];
   return (
     <div class="result">
       <h3 class="file-name">
-        <Icon name="file" /> {file} {state !== 'intact' && <StateBadge state={state} />}
+        <Icon name="file" /> {file} {modelState !== 'intact' && <StateBadge state={modelState} />}
       </h3>
+      <Mmproj result={result} />
       {state === 'intact' && (
         <dl class="tiles">
           <Tile name="Size" value={sizeText(result)} detail={STATES.intact} />
@@ -66,6 +69,25 @@ export function LatestResult({ result, onChange }: ResultProps) {
       {usage && <Imports result={result} onChange={onChange} isMain />}
       <Whereabouts result={result} />
     </div>
+  );
+}
+
+/** The second file of a vision or audio model. */
+function Mmproj({ result: { mmproj } }: { result: RunResult }) {
+  if (mmproj === undefined || mmproj.modelState !== 'intact') return null;
+  const { file, bytes, state } = mmproj;
+  return (
+    <>
+      <p class="quiet second-file">
+        With {file} ({bytesText(bytes)}), for pictures or sound{' '}
+        {state !== 'intact' && <StateBadge state={state} />}
+      </p>
+      {(state === 'missing' || state === 'changed') && (
+        <p class="quiet second-file">
+          The model needs both files. Put this one back, or make the model again.
+        </p>
+      )}
+    </>
   );
 }
 
@@ -109,15 +131,31 @@ function EarlierResult({ result, onChange }: ResultProps) {
     score && `${score.verdict} (KL divergence ${score.kld.toPrecision(3)})`,
     gain && `${errorChangeText(gain.share)} than plain ${gain.plain}`,
   ];
+  const modelState = result.mmproj?.modelState ?? state;
   const shown = [...(state === 'intact' ? facts : []), sinceText(ended)];
   return (
     <li class="earlier">
       <div>
         <h3>{file}</h3>
         <p class="quiet">{shown.filter(Boolean).join(' · ')}</p>
+        <Mmproj result={result} />
       </div>
       {usage && <Imports result={result} onChange={onChange} />}
-      {state !== 'intact' && <StateBadge state={state} />}
+      {(state === 'missing' || state === 'changed' || modelState === 'checking') && (
+        <div class="buttons">
+          {modelState !== 'intact' && <StateBadge state={modelState} />}
+          {state !== 'checking' && (
+            <Action
+              path="forget"
+              body={{ run: result.run, file }}
+              label={`Remove from the list: ${file}`}
+              onAnswer={onChange}
+            >
+              Remove from the list
+            </Action>
+          )}
+        </div>
+      )}
       <details>
         <summary>{usage ? 'Folder and llama.cpp command' : 'Folder'}</summary>
         <Whereabouts result={result} />

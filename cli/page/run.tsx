@@ -34,7 +34,7 @@ interface RunProps {
 }
 
 const RESTING: Partial<Record<ListedRun['state'], string>> = {
-  stopped: 'it was cancelled: finished work is kept',
+  stopped: 'it was cancelled: Resume reuses the work that is still on the disk',
   paused: 'quantd was stopped: finished work is kept',
   'cut off': 'quantd was ended, or the computer was off: finished work is kept',
 };
@@ -94,11 +94,14 @@ export function Run({ run, own, from, isRestarting, onDismiss, children }: RunPr
   );
 }
 
-function RunFault({ line: { run, state, source, fault, mayContinue } }: { line: ListedRun }) {
+function RunFault({ line }: { line: ListedRun }) {
+  const { run, state, source, fault, mayContinue } = line;
   if (state !== 'failed' || fault === undefined) return null;
   // The token of a gated model is gone when the daemon has restarted, so its field resumes the run.
   const resume = mayContinue ? () => void post(`continue/${run}`) : undefined;
-  return <Fault fault={fault} source={source.replace(/^hf:/, '')} onRetry={resume} />;
+  return (
+    <Fault fault={fault} source={source.replace(/^hf:/, '')} job={line.job} onRetry={resume} />
+  );
 }
 
 export function NoCoordinator() {

@@ -116,8 +116,11 @@ export function toFailure({ remedies: amounts, ...fault }: EstimateFault): Failu
 
 function toRemedies(remedy: Headroom): Remedy[] {
   switch (remedy.kind) {
-    case 'room':
-      return [step(`free ${bytesText(remedy.bytes)} on the folder's drive`), remedies.folder];
+    case 'room': {
+      const drive = remedy.drive ? `the drive ${remedy.drive}` : "the folder's drive";
+      const other = remedy.isForData ? remedies.clean : remedies.folder;
+      return [step(`free ${bytesText(remedy.bytes)} on ${drive}`), other];
+    }
     case 'machine':
       return [
         step(

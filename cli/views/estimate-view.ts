@@ -32,6 +32,7 @@ export function renderEstimate(estimate: RunEstimate): string[] {
     ...(estimate.stream ? wrapped(streamText(estimate.stream, bytesText), '  ') : []),
     ...renderStrategy(estimate),
     ...renderPeers(peers),
+    ...renderDrives(estimate),
     ...renderPeakAboveLimit(peers),
     ...weak.flatMap(({ name, why }) => wrapped(`left out: ${name}: ${why}`, '  ')),
     `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}${aloneText(estimate)}`,
@@ -102,6 +103,15 @@ function renderPeers(peers: readonly EstimatedPeer[]): string[] {
   return tableText([head, ...rows], numbers);
 }
 
+/** The table has the figures of a single drive. */
+function renderDrives({ drives = [] }: RunEstimate): string[] {
+  if (drives.length < 2) return [];
+  return drives.flatMap(({ path, bytes, freeBytes, parts }) => {
+    const free = freeBytes === null ? '' : `, and has ${bytesText(freeBytes)} free`;
+    return wrapped(`the drive ${path} gets ${bytesText(bytes)} (${parts.join(', ')})${free}`, '  ');
+  });
+}
+
 function renderPeakAboveLimit(peers: readonly EstimatedPeer[]): string[] {
   const needs = peers.flatMap(({ ramBytes, ramBytesMin = ramBytes, ramOffered }) =>
     ramBytesMin <= ramOffered && ramOffered < ramBytes ? [ramBytesMin] : [],
@@ -156,7 +166,7 @@ export function remedyText(remedy: Headroom): string {
     case 'disk':
       return `${bytesText(remedy.bytes)} more on ${remedy.name} (its --disk)`;
     case 'room':
-      return `${bytesText(remedy.bytes)} more in the output directory`;
+      return `${bytesText(remedy.bytes)} more ${remedy.drive ? `on the drive ${remedy.drive}` : 'in the output directory'}`;
     case 'fewer-types':
       return `fewer types: leave out ${remedy.names.join(', ')}`;
     case 'machine': {

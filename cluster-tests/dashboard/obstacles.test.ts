@@ -115,7 +115,10 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
       await withSmallDisk(desk.outputs, '128k', async () => {
         const page = await desk.open();
         await enter(page, 'Model', OPEN_MODEL);
-        await sees(page, /Free [\d.]+ [KM]iB on the folder's drive. Or choose another folder/);
+        await sees(
+          page,
+          /Free [\d.]+ [KM]iB on the drive \S+quantd-models. Or choose another folder/,
+        );
         expect(await startButton(page).isDisabled()).toBe(true);
         await look(page, 'small-disk');
 

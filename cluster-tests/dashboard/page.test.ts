@@ -60,7 +60,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     startRun(args, nas.data);
     await sees(page, /tasks are waiting for a worker, and none is connected/);
     await press(page, 'Cancel run 1');
-    await sees(page, 'It was cancelled: finished work is kept.');
+    await sees(page, 'It was cancelled: Resume reuses the work that is still on the disk.');
     // The focus has stayed on the button.
     await page.getByRole('button', { name: 'Resume run 1' }).waitFor();
     await page.keyboard.press('Enter');

@@ -153,7 +153,9 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
       const text = ['--calibration', at('long.txt'), '--ctx', '32', '--hub-url', hub.url];
       const args = ['quantize', 'test-org/tiny', '--stream', '--yes', '--json', ...text];
       const data = join(disk.path, 'data');
-      const events = parseEvents(await runQuantd([...args, ...quantized('all-chunks')], { data }));
+      // On another drive, the outputs would take the sums with them.
+      const beside = ['--type', 'Q4_K_M', '--out', join(disk.path, 'all-chunks')];
+      const events = parseEvents(await runQuantd([...args, ...beside], { data }));
       expect(events.filter(({ stage }) => stage === 'stream')).toEqual([]);
       expect(events.at(-1)).toMatchObject({
         code: 'QD-6003',

@@ -108,7 +108,7 @@ async function resolve(fields: object) {
 function describeHome(home: Home): RunConditions {
   const { spec, windows, files } = runs.get(home.command) ?? expect.unreachable();
   const { workerDisks = [], threads = 8, options, begun = {} } = home;
-  const disk = { id: 'disk', freeBytes: home.disk * GIB };
+  const disk = { id: 'disk', drive: '/', freeBytes: home.disk * GIB };
   const memory = { memoryBytes: (home.memory * GIB) / 2, totalMemoryBytes: home.memory * GIB };
   const members = [Infinity, ...workerDisks].map((space, at) => ({
     ...memory,

@@ -49,7 +49,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     splitPath: (path) => ({ directory: posix.dirname(path), file: posix.basename(path) }),
     freeSpaceOf: async (directory) =>
       directory === 'data' && scenario.stream?.workersKeep === 'all'
-        ? { disk: 'data', freeBytes: 0, allocatedBytes: 0 }
+        ? { disk: 'data', drive: 'data', freeBytes: 0, allocatedBytes: 0 }
         : undefined,
     openSource: async () => source,
     openFile: (path) => files.openFile(disk, path),

@@ -7,7 +7,13 @@
 
 import { basename } from 'node:path';
 import { FaultError } from '../../proto/fault.ts';
-import { isTrial, mayRetry, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
+import {
+  isDoneElsewhere,
+  isTrial,
+  mayRetry,
+  type RunRecord,
+  takesTurns,
+} from '../../proto/formats/run-record.ts';
 import type { RunResult } from '../../proto/page/answers.ts';
 import type { ClusterView, Left, MemberView } from '../../proto/reports/cluster.ts';
 import { distinctName } from '../../proto/reports/cluster.ts';
@@ -51,7 +57,7 @@ interface OverviewParts {
     readonly dispatcher: Pick<Dispatcher, 'machineRuns'>;
     readonly runsDirectory: string;
     liveRuns(): Status['runs'];
-    describeModel(path: string): Promise<GgufModelReport | undefined>;
+    describeModel(path: string, mmproj?: string): Promise<GgufModelReport | undefined>;
   };
   readonly usage: OwnUsage;
   readonly leaving: Leaving;
@@ -144,7 +150,8 @@ export class Overviews implements LocalOverviews {
         record.state === 'failed' &&
         !held.has(record.run) &&
         takesWorkers(record) &&
-        mayRetry(record, records),
+        mayRetry(record, records) &&
+        !isDoneElsewhere(record, records),
     );
     return linesOf(failed, [], new Date())
       .map((line) => ({ ...line, mayContinue: true }))

@@ -11,6 +11,7 @@ import { isOpen, type RunRecord } from '../../proto/formats/run-record.ts';
 import type { FileState, ResultUsage, RunResult } from '../../proto/page/answers.ts';
 import { withExpertCache } from '../../proto/reports/expert-cache.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
+import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import { readHistory, readLatestRecords } from '../adapters/disk/run-records.ts';
 import { verdictOf } from '../core/advice/choice.ts';
 import { FileChecks, type WrittenFile } from './file-checks.ts';
@@ -18,13 +19,14 @@ import { RunState } from './run-watch.ts';
 
 interface ResultsParts {
   readonly runsDirectory: string;
-  describeModel(path: string): Promise<GgufModelReport | undefined>;
+  describeModel(path: string, mmproj?: string): Promise<GgufModelReport | undefined>;
 }
 
 /** A result, whether or not its file is still there. */
 interface Recorded {
-  readonly result: Omit<RunResult, 'state' | 'usage'>;
+  readonly result: Omit<RunResult, 'state' | 'usage' | 'mmproj'>;
   readonly parts: readonly WrittenFile[];
+  readonly mmproj: WrittenFile | undefined;
   /** The llama.cpp command, if the run has recommended this file. */
   readonly command: string | undefined;
   readonly cacheCommand: string | undefined;
@@ -84,17 +86,27 @@ export class Results {
   }
 
   async #check(recorded: Recorded): Promise<RunResult> {
-    const { result, parts } = recorded;
-    const states = await Promise.all(parts.map((part) => this.#checks.check(part, result.ended)));
-    const state = WORST_FIRST.find((bad) => states.includes(bad)) ?? 'intact';
+    const { result, parts, mmproj: encoders } = recorded;
+    const check = (file: WrittenFile) => this.#checks.check(file, result.ended);
+    const modelState = findWorst(await Promise.all(parts.map(check)));
+    const mmproj = encoders && {
+      file: basename(encoders.path),
+      path: encoders.path,
+      bytes: encoders.bytes,
+      state: await check(encoders),
+      modelState,
+    };
+    const state = findWorst([modelState, mmproj?.state ?? 'intact']);
     const usage = state === 'intact' ? await this.#findUsage(recorded) : undefined;
-    return { ...result, state, usage };
+    return { ...result, state, mmproj, usage };
   }
 
   async #findUsage(recorded: Recorded): Promise<ResultUsage | undefined> {
     if (recorded.usage !== undefined) return recorded.usage;
     const { path } = recorded.result;
-    const model = await this.#parts.describeModel(path).catch(() => undefined);
+    const model = await this.#parts
+      .describeModel(path, recorded.mmproj?.path)
+      .catch(() => undefined);
     if (model?.run === undefined) return undefined;
     const ollamaName = model.use === 'reranker' ? undefined : suggestName(path);
     recorded.usage = {
@@ -104,6 +116,18 @@ export class Results {
     };
     return recorded.usage;
   }
+}
+
+function findWorst(states: readonly FileState[]): FileState {
+  return WORST_FIRST.find((bad) => states.includes(bad)) ?? 'intact';
+}
+
+/** Of several types, the one that an import takes. */
+function findMmproj(events: readonly RunEvent[]): WrittenFile | undefined {
+  const written = events
+    .filter((event) => event.type === 'output')
+    .filter(({ file, machine }) => !machine && basename(file).startsWith('mmproj-'));
+  return MMPROJ_TYPES.flatMap((type) => written.findLast(({ ftype }) => ftype === type) ?? [])[0];
 }
 
 /** One for each model that the run has written here, the recommended one first. */
@@ -120,6 +144,7 @@ function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded[] {
   const written = [...new Map(outputs.map((output) => [output.path, output])).values()];
   const scores = events.filter((event) => event.type === 'score');
   const advice = events.findLast((event) => event.type === 'recommendation');
+  const mmproj = findMmproj(events);
   const paths = written.map(({ path }) => path).sort();
   const firstParts = paths.filter((path) => paths.find(isPartOf(path)) === path);
   const recorded = firstParts.map((path): Recorded => {
@@ -145,7 +170,7 @@ function summarize(record: RunRecord, events: readonly RunEvent[]): Recorded[] {
     };
     const cache = own?.offload?.expertCache;
     const cacheCommand = own && cache && withExpertCache(own.run, cache);
-    return { result, parts, command: own?.run ?? ready?.run, cacheCommand };
+    return { result, parts, mmproj, command: own?.run ?? ready?.run, cacheCommand };
   });
   return recorded.sort((a, b) => Number(b.command !== undefined) - Number(a.command !== undefined));
 }

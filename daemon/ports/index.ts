@@ -439,3 +439,12 @@ export interface LocalService {
   /** The names of the repositories that match and have a lockfile, sorted. */
   listReleases(pattern: string, hub: HubAccess, signal: AbortSignal): Promise<string[]>;
 }
+
+export interface DiskSpace {
+  /** The same for all folders on the disk. */
+  readonly disk: string;
+  /** Its name for the user: its mount point, or its letter. */
+  readonly drive: string;
+  readonly freeBytes: number;
+  readonly allocatedBytes: number;
+}

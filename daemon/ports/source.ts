@@ -37,6 +37,8 @@ export interface Source {
    * Use it only where a wrong byte makes the run need more of the file, never less.
    */
   readAhead?(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** Set for a GGUF: the files around it, which `list` leaves out. */
+  readonly near?: NearGgufs | undefined;
   /** Set for a repository: its files are on this machine only after `fetch`. */
   readonly remote?: RemoteFiles;
   /** Set for a repository: makes ranges of its files readable before the files are complete. */
@@ -53,6 +55,13 @@ export interface Source {
   /** Set for an adapter: its tensor files are those of the merged checkpoint, and are on no disk or hub. */
   readonly merged?: MergedParts;
   close(): Promise<void>;
+}
+
+export interface NearGgufs {
+  /** Their paths, as `named` has them. */
+  list(): Promise<readonly string[]>;
+  /** Lets the source read and fetch one of them. */
+  include(file: string): Promise<SourceEntry>;
 }
 
 /** What a merged source is computed from. */

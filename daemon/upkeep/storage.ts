@@ -1,10 +1,10 @@
 /**
  * Knows what quantd stores on this machine, and deletes what is no longer needed.
  *
- *   the data directory, the unfinished outputs of its runs ──▶ roles/runs/clean.ts ──▶ CleanReport, heldBytes
+ *   the data directory, work folders, the unfinished outputs of its runs ──▶ roles/runs/clean.ts ──▶ CleanReport, heldBytes
  */
 
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { mayRetry } from '../../proto/formats/run-record.ts';
 import {
   bytesHeld,
@@ -14,6 +14,7 @@ import {
 } from '../../proto/reports/held-data.ts';
 import { openHeldData } from '../adapters/disk/held-data.ts';
 import { readLatestRecords } from '../adapters/disk/run-records.ts';
+import type { WorkFolders } from '../adapters/disk/work-folders.ts';
 import { CACHE_TRIM_MS, trimSourceCache } from '../adapters/hub/source-cache.ts';
 import type { HeldData, Log } from '../ports/index.ts';
 import type { RunQueue } from '../roles/queue/run-queue.ts';
@@ -26,6 +27,7 @@ interface StorageParts {
   readonly ports: RunPorts;
   readonly runs: RunQueue;
   readonly runsDirectory: string;
+  readonly workFolders: WorkFolders;
   readonly log: Log;
   /** Whether this machine is working for another. */
   readonly isHelping: () => boolean;
@@ -40,9 +42,10 @@ const WORKING_LOOKS = 10;
 const ABANDONED_SECONDS = 30 * 24 * 3600;
 
 export class Storage {
-  /** In the data directory, as of the last seconds. */
+  /** In the data directory and the work folders, as of the last seconds. */
   heldBytes = 0;
   readonly #parts: StorageParts;
+  readonly #inData: HeldData;
   readonly #held: HeldData;
   #stops: (() => void)[] = [];
   #measuredCount = -1;
@@ -50,7 +53,8 @@ export class Storage {
 
   constructor(parts: StorageParts) {
     this.#parts = parts;
-    this.#held = openHeldData(parts.ports.dataDirectory, parts.ports.store);
+    this.#inData = openHeldData(parts.ports.dataDirectory, parts.ports.store);
+    this.#held = withWorkFolders(this.#inData, parts.workFolders);
   }
 
   /** Deletes what has expired, now and for as long as the daemon runs. */
@@ -80,7 +84,7 @@ export class Storage {
   }
 
   cleanData(request: CleanRequest): Promise<CleanReport> {
-    return this.#clean(request, this.#held);
+    return this.#clean(request, this.#inData);
   }
 
   async #clean(request: CleanRequest, held: HeldData): Promise<CleanReport> {
@@ -88,12 +92,14 @@ export class Storage {
     const awaited = runs.awaited.map((record) => record.request);
     const parts = { held, placements: ports.placements, awaited, records: runs.records };
     const report = await clean(request, parts);
-    if (!request.dryRun) await this.#measure();
+    if (request.dryRun) return report;
+    await this.#parts.workFolders.removeEmpty();
+    await this.#measure();
     return report;
   }
 
   async #dropExpired(): Promise<void> {
-    const { ports, runs, log } = this.#parts;
+    const { ports, runs, log, workFolders } = this.#parts;
     const request = cleanRequest.parse({ olderThanSeconds: ABANDONED_SECONDS });
     const held = { ...this.#held, list: () => this.#held.list(ABANDONED_SECONDS) };
     const awaited = runs.awaited.map((record) => record.request);
@@ -101,7 +107,10 @@ export class Storage {
     const { freed = [] } = (await cleaned.catch(() => undefined)) ?? {};
     for (const { path } of freed)
       log.write('info', `${path} was removed: it had not been resumed for a month`);
-    await trimSourceCache(join(ports.dataDirectory, 'hub')).catch(() => false);
+    const moved = (await workFolders.list()).map(({ path }) => path);
+    for (const directory of [ports.dataDirectory, ...moved])
+      await trimSourceCache(join(directory, 'hub')).catch(() => false);
+    await workFolders.removeEmpty();
   }
 
   /** Measures now and then during work, and once after it. */
@@ -121,4 +130,20 @@ export class Storage {
     const items = await this.#held.list().catch(() => undefined);
     if (items !== undefined) this.heldBytes = bytesHeld(items);
   }
+}
+
+/** A work folder has the layout of a data directory. */
+function withWorkFolders(own: HeldData, workFolders: WorkFolders): HeldData {
+  return {
+    list: async (idleSecondsMin) => {
+      const places = [own, ...(await workFolders.list()).map(({ path }) => openHeldData(path))];
+      return (await Promise.all(places.map((place) => place.list(idleSecondsMin)))).flat();
+    },
+    free: async (item) => {
+      const folder = (await workFolders.list()).find(({ path }) =>
+        item.path.startsWith(path + sep),
+      );
+      await (folder ? openHeldData(folder.path) : own).free(item);
+    },
+  };
 }

@@ -12,8 +12,13 @@ export type Headroom =
   | { readonly kind: 'ram'; readonly name: string; readonly bytes: number }
   /** The machine offers this much more disk. */
   | { readonly kind: 'disk'; readonly name: string; readonly bytes: number }
-  /** The disk of the outputs has this much more space. */
-  | { readonly kind: 'room'; readonly bytes: number }
+  /** The drive of the outputs, or of the data directory, has this much more space. */
+  | {
+      readonly kind: 'room';
+      readonly bytes: number;
+      readonly drive?: string | undefined;
+      readonly isForData?: true;
+    }
   /** These outputs are left out. */
   | { readonly kind: 'fewer-types'; readonly names: readonly string[] }
   /** One more machine that offers this much. */
@@ -59,6 +64,17 @@ export interface EstimatedPeer {
   readonly seconds: number | null;
 }
 
+/** A drive of this machine that the run writes to. */
+export interface EstimatedDrive {
+  /** Its mount point, or its letter. */
+  readonly path: string;
+  readonly bytes: number;
+  /** null if the drive does not report it. */
+  readonly freeBytes: number | null;
+  /** What the bytes are, such as `outputs`, `download` and `sums`. */
+  readonly parts: readonly string[];
+}
+
 export interface EstimatedStream {
   /** The sweeps that download the source. */
   readonly downloads: number;
@@ -102,6 +118,8 @@ export interface RunEstimate {
   /** Source bytes that pass between machines. */
   readonly fetchBytes: number;
   readonly peers: readonly EstimatedPeer[];
+  /** Absent for a tuning. */
+  readonly drives?: readonly EstimatedDrive[];
   /** Machines that take no part in the run or its measurement, with the reason. */
   readonly weak: readonly { readonly name: string; readonly why: string }[];
   /** `seconds` is null if it is unknown. */

@@ -164,6 +164,14 @@ export function mayRetry(record: RunRecord, all: readonly RunRecord[]): boolean 
   return !all.some((later) => later.run > record.run && encode(later) === own);
 }
 
+/** Whether a later run has made the same files in another folder. */
+export function isDoneElsewhere(record: RunRecord, all: readonly RunRecord[]): boolean {
+  const withoutOut = (one: RunRecord): RunRecord =>
+    one.request.kind === 'quantize' ? { ...one, request: { ...one.request, out: '' } } : one;
+  const done = all.filter(({ state, request }) => state === 'done' && !isTrial(request));
+  return !mayRetry(withoutOut(record), done.map(withoutOut));
+}
+
 /** Whether the run writes nothing, so that nobody needs to continue it. */
 export function isTrial(request: RunRequest): boolean {
   return 'dryRun' in request && request.dryRun === true;

@@ -62,7 +62,10 @@ export interface RunResult {
   /** Of all parts. */
   readonly bytes: number;
   readonly parts: number;
+  /** The worst state of its files, the mmproj included. */
   readonly state: FileState;
+  /** The second file of a vision or audio model. */
+  readonly mmproj?: ResultMmproj | undefined;
   /** ISO 8601. */
   readonly ended: string;
   /** Absent if the file was not scored. */
@@ -73,6 +76,15 @@ export interface RunResult {
   readonly gain?: { readonly plain: string; readonly share: number } | undefined;
   /** Present only while the file is intact. */
   readonly usage?: ResultUsage | undefined;
+}
+
+export interface ResultMmproj {
+  readonly file: string;
+  readonly path: string;
+  readonly bytes: number;
+  readonly state: FileState;
+  /** The state of the model's own files. */
+  readonly modelState: FileState;
 }
 
 export interface PageFailure extends ListedRun {

@@ -62,6 +62,9 @@ export const pageCancelImport = z.strictObject({ run, file: text });
 /** A failed run, or with `file` the failed import of one of its results. */
 export const pageDismissal = z.strictObject({ run, file: text.optional() });
 
+/** A result that the page no longer lists. Its files are not touched. */
+export const pageForgotten = z.strictObject({ run, file: text });
+
 export const pageFolder = z.strictObject({
   path: text.optional(),
   showsHidden: z.boolean().optional(),

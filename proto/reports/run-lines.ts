@@ -12,6 +12,15 @@ import type { RunRequest } from '../requests/requests.ts';
 /** `cut off`: the daemon was killed, and the next one continues the run. */
 type Standing = RunRecord['state'] | 'cut off';
 
+export interface RunJob {
+  readonly type: string | undefined;
+  readonly isBest: boolean;
+  readonly base: string | undefined;
+  readonly allow: readonly string[];
+  readonly context: number | undefined;
+  readonly out: string;
+}
+
 export interface RunLine {
   readonly run: number;
   readonly state: Standing;
@@ -20,6 +29,8 @@ export interface RunLine {
   readonly types: readonly string[];
   /** Set if the command has `--best`. */
   readonly best?: true | undefined;
+  /** The choices of a quantization, with which the dashboard fills its form again. */
+  readonly job?: RunJob | undefined;
   /** The output file or directory, if the command names one. */
   readonly out: string | null;
   /** ISO 8601: when the run reached this state. */
@@ -63,12 +74,19 @@ export function linesOf(
   });
 }
 
-function madeBy(request: RunRequest): Pick<RunLine, 'types' | 'best' | 'out'> {
+function madeBy(request: RunRequest): Pick<RunLine, 'types' | 'best' | 'out' | 'job'> {
   const types = 'types' in request ? request.types : 'type' in request ? [request.type] : [];
   const best = 'best' in request ? request.best : undefined;
   // An update of a folder has an `out` too, and does not use it.
   const out = 'out' in request && request.kind !== 'update' ? request.out : undefined;
-  return { types, best, out: out ?? null };
+  return { types, best, out: out ?? null, job: jobOf(request) };
+}
+
+function jobOf(request: RunRequest): RunJob | undefined {
+  if (request.kind !== 'quantize') return undefined;
+  const { types, best, base, allow = [], context, gpu, out } = request;
+  const tokens = context ?? gpu?.context;
+  return { type: types[0], isBest: best === true, base, allow, context: tokens, out };
 }
 
 function progressOf(

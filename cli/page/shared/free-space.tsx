@@ -16,13 +16,24 @@ function freedBytes({ freed, machines = [] }: CleanReport): number {
   return amounts.reduce((sum, bytes) => sum + bytes, 0);
 }
 
+/** Empty for a single machine. */
+function machinesText(report: CleanReport): string {
+  const { machines = [] } = report;
+  if (machines.length === 0) return '';
+  const others = machines.map(({ name, freedBytes, why }) =>
+    why === undefined ? `${bytesText(freedBytes)} on ${name}` : `nothing on ${name} (${why})`,
+  );
+  const all = [`${bytesText(freedBytes({ ...report, machines: [] }))} on this machine`, ...others];
+  return `: ${new Intl.ListFormat('en').format(all)}`;
+}
+
 function statusText(state: State): string {
   if (state.step === 'failed') return toSentence(state.what);
   if (state.step !== 'asking' && state.step !== 'freed') return '';
   const bytes = freedBytes(state.report);
-  if (state.step === 'freed') return `Freed ${bytesText(bytes)}.`;
+  if (state.step === 'freed') return `Freed ${bytesText(bytes)}${machinesText(state.report)}.`;
   if (bytes === 0) return 'There is nothing to delete.';
-  return `This deletes ${bytesText(bytes)} of downloads, caches and unfinished files. Finished files stay, and a cancelled or failed run would start from the beginning.`;
+  return `This deletes ${bytesText(bytes)} of downloads, caches and unfinished files${machinesText(state.report)}. Finished files stay, and a cancelled or failed run would start from the beginning.`;
 }
 
 export function FreeSpace() {

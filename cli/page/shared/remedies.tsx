@@ -3,8 +3,9 @@
 import type { ComponentChildren } from 'preact';
 import { exitCodes } from '../../../proto/fault.ts';
 import { type Remedy, remedies } from '../../../proto/remedy.ts';
+import type { RunJob } from '../../../proto/reports/run-lines.ts';
 import { Copy } from './copy.tsx';
-import { allowDefect, changeForm, focusField } from './form-address.tsx';
+import { allowDefect, changeForm, type Form, focusField } from './form-address.tsx';
 import { FreeSpace } from './free-space.tsx';
 import { capitalize, type Failure, isForTerminal, toSentence } from './sentences.ts';
 import { TokenField } from './token-field.tsx';
@@ -16,6 +17,8 @@ export interface Situation {
   readonly retryText?: string;
   /** The source of a run that has failed, which a remedy puts into the form. */
   readonly source?: string | undefined;
+  /** Its other choices, which go there too. */
+  readonly job?: RunJob | undefined;
 }
 
 const DOCTOR: Remedy = { kind: 'command', purpose: 'to find the cause', line: 'quantd doctor' };
@@ -39,9 +42,9 @@ interface RemediesProps extends Situation {
   readonly children: ComponentChildren;
 }
 
-export function Remedies({ fault, children, onRetry, retryText, source }: RemediesProps) {
+export function Remedies({ fault, children, onRetry, retryText, source, job }: RemediesProps) {
   const list = listRemedies(fault);
-  const buttons = list.flatMap((remedy) => toButton(remedy, source) ?? []);
+  const buttons = list.flatMap((remedy) => toButton(remedy, source, job) ?? []);
   if (onRetry && retryText) buttons.push({ text: retryText, act: onRetry });
   return (
     <>
@@ -122,11 +125,44 @@ interface RemedyButton {
   readonly act: () => void;
 }
 
-function toButton(remedy: Remedy, source: string | undefined): RemedyButton | undefined {
+/** The field appears only when the model has been read. The focus follows, unless the user has moved it meanwhile. */
+function focusFolder(): void {
+  const observer = new MutationObserver(() => follow());
+  const follow = (): void => {
+    const field = document.getElementById('folder');
+    const isWaiting = document.activeElement?.id === 'source';
+    if (isWaiting) field?.focus();
+    if (field !== null || !isWaiting) observer.disconnect();
+  };
+  requestAnimationFrame(() => {
+    observer.observe(document.body, { childList: true, subtree: true });
+    document
+      .getElementById('source')
+      ?.addEventListener('input', () => observer.disconnect(), { once: true });
+    follow();
+  });
+}
+
+function toForm({ type, isBest, base, allow, context, out }: RunJob): Form {
+  return {
+    type,
+    effort: isBest ? 'best' : 'quick',
+    base: base?.replace(/^hf:/, ''),
+    allow: allow.join() || undefined,
+    context: context?.toString(),
+    folder: out,
+  };
+}
+
+function toButton(
+  remedy: Remedy,
+  source: string | undefined,
+  job: RunJob | undefined,
+): RemedyButton | undefined {
   const inForm = (text: string, change: () => void): RemedyButton => ({
     text,
     act: () => {
-      if (source !== undefined) changeForm({ model: source });
+      if (source !== undefined) changeForm({ model: source, ...(job && toForm(job)) });
       focusField('source');
       change();
     },
@@ -137,7 +173,7 @@ function toButton(remedy: Remedy, source: string | undefined): RemedyButton | un
     case 'allow':
       return inForm('Accept the defect', () => allowDefect(remedy.code));
     case 'folder':
-      return inForm('Choose another folder', () => focusField('folder'));
+      return inForm('Choose another folder', focusFolder);
     case 'base':
       // The form shows the field by itself.
       if (source === undefined) return undefined;

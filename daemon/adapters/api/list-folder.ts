@@ -1,4 +1,4 @@
-/** Lists a folder for the dashboard's picker: the names of folders and GGUFs, and no other files. */
+/** Lists a folder for the dashboard's picker: the names of folders and GGUF models, and no other files. */
 
 import type { Dirent } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
@@ -7,6 +7,7 @@ import { basename, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
 import type { FolderEntry, FolderListing } from '../../../proto/page/answers.ts';
+import { listModelFiles } from '../../../proto/published-names.ts';
 import { systemMessage } from '../../../proto/system-faults.ts';
 import { system } from '../system/system.ts';
 import { apiFaults } from './api-faults.ts';
@@ -45,10 +46,11 @@ export async function listFolder(wanted: string, showsHidden = false): Promise<F
 
 function mayBeListed(entry: Dirent, showsHidden: boolean): boolean {
   const isHidden = !showsHidden && /^[.$]/.test(entry.name);
-  return !isHidden && (entry.isDirectory() || entry.isSymbolicLink() || isGguf(entry.name));
+  return !isHidden && (entry.isDirectory() || entry.isSymbolicLink() || isModel(entry.name));
 }
 
-const isGguf = (path: string): boolean => path.toLowerCase().endsWith('.gguf');
+/** An mmproj, an imatrix and the later parts of a split file are no models. */
+const isModel = (name: string): boolean => listModelFiles([name.toLowerCase()]).length > 0;
 
 async function isFolder(path: string): Promise<boolean> {
   return (await stat(path).catch(() => undefined))?.isDirectory() === true;
@@ -57,7 +59,7 @@ async function isFolder(path: string): Promise<boolean> {
 /** Undefined for a link to another kind of file. */
 async function describeEntry(path: string): Promise<FolderEntry | undefined> {
   if (await isFolder(path)) return await describeFolder(path);
-  return isGguf(path) ? toEntry(path, 'gguf') : undefined;
+  return isModel(basename(path)) ? toEntry(path, 'gguf') : undefined;
 }
 
 async function describeFolder(path: string): Promise<FolderEntry> {

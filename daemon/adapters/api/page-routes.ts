@@ -36,6 +36,7 @@ import {
   pageClean,
   pageDismissal,
   pageFolder,
+  pageForgotten,
   pageImport,
   pageJob,
   pageLan,
@@ -187,7 +188,16 @@ function addResultRoutes(app: Hono, { ask, imports }: PageParts, settings: PageS
       ...result,
       lastImport: imports.find(result),
     });
-    return context.json((await readResults()).map(addImport));
+    const { forgotten } = await settings.read();
+    // A file that has come back is listed again.
+    const isListed = (result: RunResult): boolean =>
+      result.state === 'intact' ||
+      !forgotten.some(({ run, file }) => run === result.run && file === result.file);
+    return context.json((await readResults()).filter(isListed).map(addImport));
+  });
+  app.post('/forget', async (context) => {
+    await settings.forget(await parseBody(pageForgotten, context));
+    return context.json({});
   });
   app.post('/import', async (context) => {
     const request = await parseBody(pageImport, context);

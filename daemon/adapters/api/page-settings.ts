@@ -1,17 +1,22 @@
 /** What the dashboard remembers in the data directory. A browser's storage would be lost with each new port. */
 
 import * as z from 'zod';
-import { type PageMemoryChange, pageMemory } from '../../../proto/page/requests.ts';
+import { type PageMemoryChange, pageForgotten, pageMemory } from '../../../proto/page/requests.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 
 const FILE = 'page-settings';
 // This equals the number of runs that the data directory keeps.
 const DISMISSED_MAX = 100;
 
+// A run can have several results.
+const FORGOTTEN_MAX = 2000;
+
 const settings = z.object({
   memory: pageMemory.default({}),
   /** The failures that the user has seen. A resumed run keeps its number, and may fail again. */
   dismissed: z.array(z.object({ run: z.number(), since: z.string() })).default([]),
+  /** The results that the user has removed from the list. */
+  forgotten: z.array(pageForgotten).default([]),
 });
 type Settings = z.infer<typeof settings>;
 
@@ -43,6 +48,13 @@ export class PageSettings {
     await this.#change((old) => ({
       ...old,
       dismissed: [...old.dismissed, { run, since }].slice(-DISMISSED_MAX),
+    }));
+  }
+
+  async forget(result: Settings['forgotten'][number]): Promise<void> {
+    await this.#change((old) => ({
+      ...old,
+      forgotten: [...old.forgotten, result].slice(-FORGOTTEN_MAX),
     }));
   }
 

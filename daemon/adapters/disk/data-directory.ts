@@ -25,6 +25,7 @@ import { makeFolder } from './make-folder.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
 import { findOwnFiles } from './own-files.ts';
 import { isTemporaryName, replaceFile } from './whole-file.ts';
+import { WORK_FOLDERS_FILE } from './work-folders.ts';
 
 const FORMAT = 1;
 /** The files that daemons write. */
@@ -50,6 +51,7 @@ const FILES = [
     'agreed',
     'limits',
     SPEEDS_FILE,
+    WORK_FOLDERS_FILE,
   ],
 ];
 /** Their folders that have a folder for each result. */

@@ -18,6 +18,7 @@ import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rename, rm } from '../system/files.ts';
 import { fill, sizeOf, writeAll } from './file-access.ts';
+import { findDrive } from './free-space.ts';
 import { findOwnFiles, removeResults } from './own-files.ts';
 import { type FileWatch, watchFile } from './watch-file.ts';
 
@@ -116,7 +117,8 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     } catch (error) {
       kept.bytes -= bytes;
       await rm(partial, { force: true });
-      const why = reasonOf(error);
+      const drive = await findDrive(this.#directory).catch(() => this.#directory);
+      const why = `${reasonOf(error)}, on the drive ${drive}`;
       throw new FaultError(fragmentStoreFaults.full, { why }, { cause: error });
     }
   }

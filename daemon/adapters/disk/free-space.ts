@@ -1,8 +1,10 @@
 /** Measures the free space of a disk, also of shared folders whose `statfs` is unusual. */
 
 import { execFile } from 'node:child_process';
-import { stat, statfs } from 'node:fs/promises';
+import { realpath, stat, statfs } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { promisify } from 'node:util';
+import { system } from '../system/system.ts';
 
 const USUAL_BLOCK_BYTES_MAX = 4096;
 
@@ -15,6 +17,15 @@ export async function freeBytes(path: string): Promise<number> {
     await statfs(path);
   if (found.blocks === 0) return Number.POSITIVE_INFINITY;
   return found.bavail * (found.frsize || (await blockBytes(path, found.bsize)));
+}
+
+/** The name of the drive with this path, which exists: its mount point, or its letter. */
+export async function findDrive(path: string): Promise<string> {
+  let top = await realpath(path).catch(() => path);
+  const { dev } = await stat(top);
+  while (dirname(top) !== top && (await stat(dirname(top)).catch(() => undefined))?.dev === dev)
+    top = dirname(top);
+  return system.toPortablePath(top);
 }
 
 /**

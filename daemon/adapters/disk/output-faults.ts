@@ -1,9 +1,11 @@
 /** Faults of the disk that concern an output. Read next: proto/system-faults.ts. */
 
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import { remedies, step } from '../../../proto/remedy.ts';
-import { systemFault, systemFaults, systemMessage } from '../../../proto/system-faults.ts';
+import { codeOf, systemFault, systemFaults, systemMessage } from '../../../proto/system-faults.ts';
 
 export const diskFaults = inArea('disk', {
   cannotWrite: {
@@ -29,6 +31,13 @@ export const diskFaults = inArea('disk', {
     hint: 'move that file away; the same command continues the run',
     remedies: [remedies.moveFile, remedies.retry],
   },
+  deleted: {
+    code: 'QD-6117',
+    exit: exitCodes.environment,
+    what: 'the unfinished output or its folder was deleted or moved during the run',
+    hint: 'run the same command again: it writes the file anew',
+    remedies: [remedies.retry, remedies.folder],
+  },
   endsEarly: {
     code: 'QD-6104',
     exit: exitCodes.mismatch,
@@ -38,12 +47,19 @@ export const diskFaults = inArea('disk', {
   },
 });
 
-/** As `diskFault`, but names the folder whose disk is full, which `quantd clean` may not free. */
+/** As `diskFault`, for a file in an output folder, whose disk `quantd clean` may not free. */
 export function outputFault(error: unknown, file: string, folder: string): FaultError {
   const fault = diskFault(error, file);
-  if (error instanceof FaultError || fault.kind !== diskFaults.diskFull) return fault;
-  const freeing = step(`free some space on the disk of ${folder}`);
-  const detail = { ...fault.detail, remedies: [freeing, remedies.retry] };
+  if (error instanceof FaultError) return fault;
+  if (fault.kind === systemFaults.gone && codeOf(error) === 'ENOENT' && !existsSync(folder))
+    return new FaultError(diskFaults.deleted, { file: folder }, { cause: error });
+  if (fault.kind !== diskFaults.diskFull) return fault;
+  const detail = {
+    ...fault.detail,
+    file: resolve(folder, file),
+    hint: fault.detail.hint ?? 'free some space on that drive, then run the same command again',
+    remedies: [remedies.freeSpace, remedies.retry],
+  };
   return new FaultError(fault.kind, detail, { cause: error });
 }
 

@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type {
+  DiskSpace,
   Kernels,
   OpenOptions,
   OutputDirectory,
@@ -20,7 +21,7 @@ import { DirectFile, type PageMemory } from './direct-file.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { hashDirect } from './direct-hash.ts';
 import { closeQuietly, fill, ifThere, writeAll } from './file-access.ts';
-import { freeBytes } from './free-space.ts';
+import { findDrive, freeBytes } from './free-space.ts';
 import { isAt, type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault, diskFaults, outputFault } from './output-faults.ts';
@@ -104,7 +105,7 @@ export async function peekOutput(directory: string, name: string): Promise<Peeke
 export async function outputFreeSpace(
   path: string,
   files: readonly string[],
-): Promise<{ disk: string; freeBytes: number; allocatedBytes: number } | undefined> {
+): Promise<DiskSpace | undefined> {
   const sizes = await Promise.all(
     files.flatMap((file) => [file, `${file}.part`]).map((file) => sizeOf(join(path, file))),
   ).catch((error: unknown) => {
@@ -114,7 +115,8 @@ export async function outputFreeSpace(
   for (let place = path; ; place = dirname(place)) {
     try {
       const { dev } = await stat(place);
-      return { disk: String(dev), freeBytes: await freeBytes(place), allocatedBytes };
+      const drive = await findDrive(place);
+      return { disk: String(dev), drive, freeBytes: await freeBytes(place), allocatedBytes };
     } catch {
       // The directory does not exist yet: its disk is that of the nearest one above it.
       if (dirname(place) === place) return undefined;
@@ -311,7 +313,9 @@ class DiskOutput implements OutputFile {
       await part.sync();
       await this.#lock.check();
       if (!(await isAt(this.#path, part))) {
-        const why = 'the file that this run wrote no longer exists';
+        if ((await sizeOf(this.#path)) === undefined)
+          throw new FaultError(diskFaults.deleted, { file: this.#path });
+        const why = 'the file that this run wrote has been replaced';
         throw new FaultError(diskFaults.takenOver, { file: this.#path, why });
       }
       const there = await sizeOf(this.#final);

@@ -79,12 +79,21 @@ export async function openHubSource(
   const files = all.filter(
     ([path]) => isWanted(path, name.file) || (!hasWeights && SAVED_FILE.test(path)),
   );
+  await admit(repository, store, files, cache);
+  return new HubSource(repository, store, new Map(files), options);
+}
+
+async function admit(
+  repository: HubRepository,
+  store: HubStore,
+  files: readonly (readonly [string, HubFile])[],
+  cache: HubCache | undefined,
+): Promise<void> {
   checkStorable(files.map(([path]) => path));
   for (const [, file] of cache === undefined ? [] : files) {
     const path = await cache?.pathOf({ ...file, file: repository.pathOf(file) }, repository.commit);
     if (path !== undefined) await store.borrow(file, path);
   }
-  return new HubSource(repository, store, new Map(files), options);
 }
 
 /** Whether a file belongs to the checkpoint, or to the named GGUF. */
@@ -95,11 +104,13 @@ function isWanted(path: string, named: string | undefined): boolean {
 
 class HubSource implements Source {
   readonly named?: string;
+  readonly near: Source['near'];
   readonly remote: RemoteFiles;
   readonly partial: PartialFiles;
   readonly #repository: HubRepository;
   readonly #store: HubStore;
   readonly #files: ReadonlyMap<string, HubFile>;
+  readonly #included = new Map<string, HubFile>();
   readonly #options: HubSourceOptions;
   /** The files that are complete here. */
   readonly #local: PinnedFiles;
@@ -117,6 +128,15 @@ class HubSource implements Source {
     options: HubSourceOptions,
   ) {
     if (options.name.file !== undefined) this.named = options.name.file;
+    this.near = {
+      list: async () => [...repository.files.keys()].filter((path) => path.endsWith('.gguf')),
+      include: async (path) => {
+        const file = repository.file(path);
+        await admit(repository, store, [[path, file]], options.cache);
+        this.#included.set(path, file);
+        return { file: path, bytes: file.bytes };
+      },
+    };
     this.#repository = repository;
     this.#store = store;
     this.#files = files;
@@ -310,7 +330,7 @@ class HubSource implements Source {
   }
 
   #file(file: string): HubFile {
-    const found = this.#files.get(file);
+    const found = this.#files.get(file) ?? this.#included.get(file);
     if (found === undefined) throw new FaultError(hubFaults.fileMissing, { file });
     return found;
   }

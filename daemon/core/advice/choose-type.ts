@@ -51,6 +51,8 @@ import { nominalBits, typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
 
 interface Question {
+  /** The mmproj file beside a GGUF, and its copy beside the outputs. */
+  readonly givenMmproj?: { readonly file: string; readonly copy: { readonly file: string } };
   readonly model: Model;
   readonly name: string;
   /** The imatrix that a run would compute; undefined if the model cannot be calibrated. */
@@ -86,7 +88,7 @@ export function chooseType(question: Question): ChoiceReport {
   const withCommand = (type: TypeChoice): ChosenType => {
     const source = type.ftype === 'Q8_0' ? usable : undefined;
     const file = source ?? type.file;
-    const mmproj = model.encoderBytes === undefined ? undefined : mmprojFile(name, 'F16');
+    const mmproj = nameMmproj(question, source !== undefined);
     const args = modelArguments(useOf(model), file, mmproj);
     const run = llamaLine(useOf(model), args, memoryOptions(model, context, cacheType));
     return { ...type, file, seconds: undefined, run, ...(source && { isSource: true }) };
@@ -159,6 +161,11 @@ function findOnCard(
 ): TypeChoice | undefined {
   if (!recommended?.offload?.isSplit) return undefined;
   return types.find((type) => type.fits && !type.offload?.isSplit && isUsable(type));
+}
+
+function nameMmproj({ model, name, givenMmproj }: Question, isSource: boolean): string | undefined {
+  if (givenMmproj) return isSource ? givenMmproj.file : givenMmproj.copy.file;
+  return model.encoderBytes === undefined ? undefined : mmprojFile(name, 'F16');
 }
 
 /** The source's file, if it is a Q8_0 that fits. Publishers leave some tensors in 16 bits, so it may exceed the plan's. */

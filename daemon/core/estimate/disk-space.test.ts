@@ -4,8 +4,8 @@ import { expect, test } from 'vitest';
 import { missingSpace } from './disk-space.ts';
 
 const GIB = 1024 ** 3;
-const one = { id: 'one', freeBytes: 10 * GIB };
-const other = { id: 'other', freeBytes: 10 * GIB };
+const one = { id: 'one', drive: '/mnt/one', freeBytes: 10 * GIB };
+const other = { id: 'other', drive: '/', freeBytes: 10 * GIB };
 
 test('detects parts that fit on the disk separately but not together', () => {
   const outputs = { name: 'outputs', bytes: 6 * GIB };
@@ -23,12 +23,12 @@ test('detects parts that fit on the disk separately but not together', () => {
       { ...source, disk: one },
     ]),
   ).toBe(
-    '6.00 GiB of outputs and 5.00 GiB of download must be written to one disk, which has 10.0 GiB free; free another 1.07 GiB, since quantd keeps 64.0 MiB in reserve',
+    '6.00 GiB of outputs and 5.00 GiB of download must be written to the drive /mnt/one, which has 10.0 GiB free; free another 1.07 GiB, since quantd keeps 64.0 MiB in reserve',
   );
 });
 
 test('a full disk is good enough for a run that writes nothing more', () => {
-  const disk = { id: 'full', freeBytes: 0 };
+  const disk = { id: 'full', drive: '/', freeBytes: 0 };
   expect(missingSpace([{ name: 'outputs', bytes: 0, disk }])).toBeUndefined();
   expect(missingSpace([{ name: 'outputs', bytes: 1, disk: undefined }])).toBeUndefined();
 });

@@ -12,6 +12,8 @@ import { RESERVE_BYTES } from './fit.ts';
 export interface Disk {
   /** The same for all folders on the disk. */
   readonly id: string;
+  /** Its name for the user: its mount point, or its letter. */
+  readonly drive: string;
   readonly freeBytes: number;
 }
 
@@ -26,9 +28,9 @@ export interface WrittenPart {
 export function missingSpace(parts: readonly WrittenPart[]): string | undefined {
   const [full] = listFullDisks(parts);
   if (full === undefined) return undefined;
-  const { here, neededBytes, freeBytes } = full;
+  const { here, drive, neededBytes, freeBytes } = full;
   const each = here.map(({ name, bytes }) => `${sizeText(bytes)} of ${name}`).join(' and ');
-  return `${each} must be written to one disk, which has ${sizeText(freeBytes)} free; ${shortfallText(neededBytes, freeBytes)}`;
+  return `${each} must be written to the drive ${drive}, which has ${sizeText(freeBytes)} free; ${shortfallText(neededBytes, freeBytes)}`;
 }
 
 /** The space to free on all disks together. */
@@ -41,11 +43,11 @@ export function countMissingBytes(parts: readonly WrittenPart[]): number {
 
 function listFullDisks(parts: readonly WrittenPart[]) {
   const disks = new Map(parts.flatMap(({ disk }) => (disk === undefined ? [] : [[disk.id, disk]])));
-  return [...disks.values()].flatMap(({ id, freeBytes }) => {
+  return [...disks.values()].flatMap(({ id, drive, freeBytes }) => {
     const here = parts.filter(({ disk, bytes }) => disk?.id === id && bytes > 0);
     const neededBytes = here.reduce((sum, { bytes }) => sum + bytes, 0);
     const fits = neededBytes === 0 || neededBytes + RESERVE_BYTES <= freeBytes;
-    return fits ? [] : [{ here, neededBytes, freeBytes }];
+    return fits ? [] : [{ here, drive, neededBytes, freeBytes }];
   });
 }
 

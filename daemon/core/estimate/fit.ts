@@ -86,16 +86,17 @@ function outputsFault(request: EstimateRequest): Found[] {
   const { space } = request;
   if (space === undefined) return [];
   const needed = Math.max(0, outputBytes(request) - space.allocatedBytes);
-  const { otherBytes = 0, hasSource } = space;
+  const { otherBytes = 0, hasSource, drive } = space;
   const missing = needed + otherBytes + RESERVE_BYTES - space.freeBytes;
   if (needed === 0 || missing <= 0) return [];
   const others = hasSource ? 'downloads and temporary files' : 'temporary files';
   const beside = otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of ${others}`;
   const [here, worker] = request.peers;
   const where = worker ? ` on ${here?.called ?? here?.name}` : '';
-  const why = `${sizeText(needed)} must be written${where}${beside}, ${sizeText(space.freeBytes)} are free, and quantd keeps ${sizeText(RESERVE_BYTES)} in reserve`;
+  const onDrive = drive === undefined ? '' : ` on the drive ${drive}`;
+  const why = `${sizeText(needed)} must be written${where}${beside}, ${sizeText(space.freeBytes)} are free${onDrive}, and quantd keeps ${sizeText(RESERVE_BYTES)} in reserve`;
   const candidates = (): FitRemedy[][] => [
-    [{ kind: 'room', bytes: roundUp(missing) }],
+    [{ kind: 'room', bytes: roundUp(missing), drive }],
     fewerTypes(request),
   ];
   return [{ kind: estimateFaults.outputs, why, candidates }];
@@ -112,7 +113,7 @@ function spreadFault(request: EstimateRequest, placed: PlacedWork): Found[] {
     outputBytes(request) + RESERVE_BYTES,
   ];
   const candidates = (): FitRemedy[][] => [
-    sizes.map((bytes) => ({ kind: 'room', bytes: roundUp(bytes) })),
+    sizes.map((bytes) => ({ kind: 'room', bytes: roundUp(bytes), drive: request.space?.drive })),
     fewerTypes(request),
   ];
   return [{ kind: estimateFaults.outputs, why, candidates }];
@@ -207,7 +208,7 @@ const GIB = 1024 ** 3;
 const EXACT_GIB_MAX = 4;
 
 /** Rounds up to a size that is easy to type: whole MiB below 4 GiB, whole GiB above. */
-function roundUp(bytes: number): number {
+export function roundUp(bytes: number): number {
   const unit = bytes < EXACT_GIB_MAX * GIB ? MIB : GIB;
   return Math.ceil(bytes / unit) * unit;
 }
@@ -275,6 +276,14 @@ export const estimateFaults = {
     what: 'not enough disk space for the outputs',
     hint: 'free some space, choose an --out on another disk, or name fewer types in --type',
     remedies: [remedies.freeSpace, remedies.folder],
+  },
+  dataDirectory: {
+    code: 'QD-6405',
+    areas: ['disk'],
+    exit: exitCodes.environment,
+    what: 'not enough disk space for the downloads and sums',
+    hint: 'free some space on that drive, or choose an --out on a drive that has space for them too',
+    remedies: [remedies.freeSpace, remedies.clean],
   },
   source: {
     code: 'QD-6402',

@@ -111,6 +111,7 @@ export interface EstimateRequest {
   /** The disk of the outputs; undefined if unknown. */
   readonly space:
     | {
+        readonly drive?: string;
         readonly freeBytes: number;
         readonly allocatedBytes: number;
         /** Bytes of temporary files and downloads that go to the same disk. */

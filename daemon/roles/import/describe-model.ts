@@ -4,11 +4,10 @@
  *   path ──▶ describeModel ──▶ GgufModelReport  (read next: cli/import/)
  */
 
-import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { GgufModelReport } from '../../../proto/reports/gguf-model.ts';
 import { contextOf, FITS_CONTEXT, memoryOptions } from '../../core/advice/memory.ts';
-import { llamaLine, useOf } from '../../core/advice/model-use.ts';
+import { llamaLine, modelArguments, useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { inferChatFormat, type RenderChat } from '../../core/chat/chat-format.ts';
 import { readChatTokens } from '../../core/chat/chat-tokens.ts';
@@ -24,12 +23,14 @@ const NEWER_TEMPLATE = /reasoning effort: efficient|reasoning_effort_map/;
 
 /**
  * @param path absolute: a GGUF, or any part of a split one
+ * @param mmproj the path of its encoders, for its command
  * @returns undefined for a checkpoint
  * @throws FaultError if the file is damaged, or a part is missing
  */
 export async function describeModel(
   path: string,
   ports: Ports,
+  mmproj?: string,
 ): Promise<GgufModelReport | undefined> {
   const source = await ports.openSource(path);
   try {
@@ -44,7 +45,12 @@ export async function describeModel(
     const metadata = parts[0]?.gguf.metadata ?? [];
     const model = describeMetadata(metadata, ports);
     const types = [...new Set(files.flatMap(({ tensors }) => tensors.map(({ type }) => type)))];
-    return { paths, types, ...model, run: suggestCommand(paths[0] ?? path, model, metadata) };
+    return {
+      paths,
+      types,
+      ...model,
+      run: suggestCommand(paths[0] ?? path, model, metadata, mmproj),
+    };
   } finally {
     await source.close();
   }
@@ -54,11 +60,12 @@ function suggestCommand(
   path: string,
   { use, architecture }: Pick<GgufModelReport, 'use' | 'architecture'>,
   metadata: readonly KeyValue[],
+  mmproj: string | undefined,
 ): string | undefined {
   if (use === 'mmproj' || use === 'adapter' || use === 'imatrix') return undefined;
   const model = { general: metadata, parameters: [], tensors: [], shape: { architecture } };
   const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
-  return llamaLine(use, `-m ${shellWord(path)}`, options);
+  return llamaLine(use, modelArguments(use, path, mmproj), options);
 }
 
 function describeMetadata(

@@ -20,6 +20,7 @@ import { ConfigReader, parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { hasOnlyGgufs, offerSources } from '../../core/checkpoint/gguf-folder.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
+import type { CopiedFile } from '../../core/gguf/copy-plan.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
 import { loraFaults, notAnAdapter } from '../../core/lora/faults.ts';
 import { inheritCard } from '../../core/lora/inherit-card.ts';
@@ -72,6 +73,8 @@ export interface DescribedSource {
   readonly whole: Model;
   /** Set if mmproj files of these types are made beside the outputs. */
   readonly encoders?: { readonly model: Model; readonly types: readonly MmprojType[] };
+  /** Set if the source is a GGUF whose mmproj file is copied beside the outputs. */
+  readonly givenMmproj?: GivenMmproj;
   /** Undefined if the source is a GGUF. */
   readonly checkpoint?: Checkpoint;
   /**
@@ -88,6 +91,12 @@ export interface DescribedSource {
   /** Every file with tensors. */
   readonly files: readonly SourceFile[];
   readonly notices: readonly Notice[];
+}
+
+/** A file of the source's folder or repository. */
+export interface GivenMmproj extends SourceFile {
+  readonly ftype: MmprojType;
+  readonly copy: CopiedFile;
 }
 
 /** The model with all tensors that its run reads: those of the vision and audio encoders have names of their own. */

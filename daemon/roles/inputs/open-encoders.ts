@@ -5,11 +5,15 @@
  */
 
 import { noticeText } from '../../../proto/events/notices.ts';
-import { FaultError, isOneOf } from '../../../proto/fault.ts';
-import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
+import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
+import { findMmprojs, typeInName } from '../../../proto/published-names.ts';
+import { MMPROJ_TYPES, type MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
+import { carriedMetadata, planCopy } from '../../core/gguf/copy-plan.ts';
+import { byKey } from '../../core/gguf/split.ts';
+import { tokenEmbedding } from '../../core/models/categories.ts';
 import { imageProcessor } from '../../core/models/encoders/encoder-table.ts';
 import { describeEncoders, hasEncoders } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
@@ -18,10 +22,12 @@ import { isOfEncoders } from '../../core/models/tensor-table.ts';
 import { mmprojFile, planMmproj } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { checkEncodersApplied } from './check-adapter.ts';
-import type { DescribedSource } from './describe-source.ts';
+import type { DescribedSource, GivenMmproj } from './describe-source.ts';
 import { leftOutText } from './describe-source.ts';
-import { readSmall } from './read-file.ts';
+import { readGguf } from './inspect.ts';
+import { fileIn, readSmall } from './read-file.ts';
 
 /**
  * For `quantd mmproj` the encoders take the place of the model.
@@ -77,6 +83,80 @@ async function addEncoders(
     const text = `text only, since there will be no mmproj file: ${cause.filter(Boolean).join(': ')}`;
     return { ...described, notices: [...described.notices, text] };
   }
+}
+
+async function findNear({ name, model }: DescribedSource, { named, near, remote }: Source) {
+  if (named === undefined || near === undefined || model.shape.architecture === 'clip')
+    return { own: [], unsure: [] };
+  return findMmprojs(named, name, { paths: await near.list(), isRepository: remote !== undefined });
+}
+
+/** For a command that cannot take the mmproj file of a GGUF with it. */
+export async function noteLeftMmproj(
+  described: DescribedSource,
+  source: Source,
+): Promise<string[]> {
+  const [file] = (await findNear(described, source)).own;
+  return file === undefined
+    ? []
+    : [`text only: for pictures and sound, also use ${file} of the source`];
+}
+
+/**
+ * Adds the mmproj file that lies beside a GGUF. If that is damaged or may be another model's, a notice says so.
+ * @throws FaultError if a hub does not send its header
+ */
+export async function withGivenMmproj(
+  described: DescribedSource,
+  source: Source,
+  signal: AbortSignal,
+): Promise<DescribedSource> {
+  const { own, unsure } = await findNear(described, source);
+  const [file] = own;
+  const without = (why: string): DescribedSource => ({
+    ...described,
+    notices: [...described.notices, `text only, since there will be no mmproj file: ${why}`],
+  });
+  if (file === undefined && unsure.length === 0) return described;
+  if (file === undefined) {
+    const wanted = mmprojFile(described.name, 'F16');
+    return without(`${unsure[0]} may belong to another model; if it does not, name it ${wanted}`);
+  }
+  try {
+    const givenMmproj = await readGivenMmproj(described, source, file, signal);
+    if (givenMmproj === undefined) return without(`${file} does not fit this model`);
+    const model = { ...described.model, encoderBytes: givenMmproj.bytes };
+    return { ...described, model, givenMmproj };
+  } catch (error) {
+    if (!(error instanceof FaultError) || error.kind.exit !== exitCodes.input) throw error;
+    return without([file, error.kind.what, error.detail.why].filter(Boolean).join(': '));
+  }
+}
+
+/** Undefined if it is no mmproj, or none of its tensors has the width of the model. */
+async function readGivenMmproj(
+  { name, model }: DescribedSource,
+  source: Source,
+  file: string,
+  signal: AbortSignal,
+): Promise<GivenMmproj | undefined> {
+  assert(source.near !== undefined, 'the source has listed this file');
+  const { bytes } = await source.near.include(file);
+  const gguf = await readGguf(fileIn(source, file, bytes, signal), file);
+  const { metadata, tensors } = gguf;
+  const [width] = model.tensors.find((tensor) => tensor.name === tokenEmbedding)?.shape ?? [];
+  const isMmproj = byKey(metadata).get('general.architecture')?.value === 'clip';
+  if (!isMmproj || !tensors.some(({ shape }) => shape.includes(width ?? 0))) return undefined;
+  const [largest] = tensors.toSorted((one, other) => other.bytes - one.bytes);
+  const stated = typeInName(file) ?? largest?.type;
+  const ftype = MMPROJ_TYPES.find((type) => type === stated) ?? 'F16';
+  const found = tensors.map((tensor) => ({ file, tensor }));
+  return {
+    file,
+    bytes,
+    ftype,
+    copy: planCopy(mmprojFile(name, ftype), carriedMetadata(gguf), found),
+  };
 }
 
 const CONVERTED_TEXT_ONLY =

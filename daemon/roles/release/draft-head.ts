@@ -107,7 +107,7 @@ async function needsOf(
   const missing = Math.max(0, output.layout.fileBytes - (space?.allocatedBytes ?? 0));
   const bytesOn = (disk = space?.disk): number =>
     (disk === space?.disk ? missing : 0) + (disk === data?.disk ? downloadBytes : 0);
-  return { sourceBytes, downloadBytes, bytesOn };
+  return { part: 'MTP head', sourceBytes, downloadBytes, bytesOn };
 }
 
 async function withHeadSource<Result>(

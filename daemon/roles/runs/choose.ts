@@ -5,7 +5,9 @@
  */
 
 import type { Notify } from '../../../proto/events/notices.ts';
-import { exitCodes, FaultError } from '../../../proto/fault.ts';
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
+import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
+import { remedies } from '../../../proto/remedy.ts';
 import type { ChoiceReport, ChosenType, CompleteChoice } from '../../../proto/reports/choice.ts';
 import { canImprove, listJobs } from '../../../proto/reports/choice-options.ts';
 import type { ChooseRequest } from '../../../proto/requests/recipe-requests.ts';
@@ -19,9 +21,11 @@ import {
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
+import { estimateFaults } from '../../core/estimate/fit.ts';
+import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { once } from '../../util/once.ts';
-import { describeSource } from '../inputs/describe-source.ts';
-import { isTextOnly, withEncoders } from '../inputs/open-encoders.ts';
+import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
+import { isTextOnly, withEncoders, withGivenMmproj } from '../inputs/open-encoders.ts';
 import { withBetterSources } from './advice/better-sources.ts';
 import { estimate, planExpected } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
@@ -29,9 +33,10 @@ import { openRun, type Run } from './open-run.ts';
 import { findDestination } from './output-paths.ts';
 import type { RunPorts } from './run-ports.ts';
 import { type Selection, selectCommand } from './select-outputs.ts';
-import { withSession } from './session.ts';
+import { type Session, withSession } from './session.ts';
 
 const DEFAULT_TEXT = { default: true, recognize: true } as const;
+const DRIVE_FAULTS = [estimateFaults.outputs, estimateFaults.dataDirectory];
 const UNTIMED = { seconds: undefined };
 // A run takes about this long to tokenize the default text. Its other times depend only on the number of chunks.
 const TOKENIZING_MS = 500;
@@ -73,10 +78,10 @@ async function answer(
     calibration: DEFAULT_TEXT,
     allowRequantize: true,
   });
-  return await withSession(calibrated, { ports, report: () => {}, drain }, async (session) => {
+  const context = { ports: { ...ports, movedWork: 'nothing' }, report: () => {}, drain } as const;
+  return await withSession(calibrated, context, async (session) => {
     try {
-      const headers = { ...ports, skipsWeights: true };
-      const described = await describeSource(session.source, calibrated, headers, drain);
+      const described = await describeModel(session);
       const select = (request: QuantizeRequest): Promise<Selection> => {
         const destination = findDestination(request, ports);
         return selectCommand({ ...session, request }, request, described, destination);
@@ -92,10 +97,12 @@ async function answer(
       const withMmproj = { ...calibrated, mmproj: 'auto' } as const;
       const whole = await withEncoders(described, withMmproj, session.source, drain);
       const report = chooseType({ ...whole, memory, importance, sourceFile });
+      const shortages = new Set<string>();
       const complete = (timed: ChoiceReport): CompleteChoice => ({
         ...timed,
+        notices: [...timed.notices, ...shortages],
         jobs: listJobs(timed, memory.context, remote !== undefined),
-        encoders: whole.encoders ? 'kept' : isTextOnly(whole) ? 'dropped' : undefined,
+        encoders: encodersOf(whole),
       });
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);
       const checkTokenizer = once(async () => vocabularyOf(described.model));
@@ -107,7 +114,9 @@ async function answer(
         const begunMs = ports.clock.now() - headersMs - (request.calibration ? TOKENIZING_MS : 0);
         const assumedChunks = request.calibration && chunks;
         const run = await openRun(session, await select(request), { assumedChunks });
-        return { seconds: await estimateSeconds(run, begunMs) };
+        const { seconds, faults } = await estimateRoughly(run, begunMs);
+        for (const text of listShortages(request, faults)) shortages.add(text);
+        return { seconds: seconds ?? undefined };
       };
       const timeType = async (type: ChosenType): Promise<ChosenType> => {
         const fields = {
@@ -161,10 +170,32 @@ async function addTimes(
   return { ...timed, onCard: await timeOther(onCard), onCardMix };
 }
 
+function encodersOf(whole: DescribedSource): CompleteChoice['encoders'] {
+  if (whole.encoders ?? whole.givenMmproj) return 'kept';
+  return isTextOnly(whole) ? 'dropped' : undefined;
+}
+
+async function describeModel({ source, request, ports, drain }: Session): Promise<DescribedSource> {
+  const described = await describeSource(source, request, { ...ports, skipsWeights: true }, drain);
+  if (described.model.shape.architecture !== 'clip')
+    return await withGivenMmproj(described, source, drain);
+  throw new FaultError(ggufModelFaults.noModel, {
+    file: source.named,
+    why: 'it is an mmproj file, which has only the encoders of a model',
+    remedies: [remedies.model],
+  });
+}
+
+function listShortages({ best, types }: QuantizeRequest, faults: RunEstimate['faults']): string[] {
+  return faults
+    .filter((fault) => isOneOf(fault, DRIVE_FAULTS))
+    .map(({ why }) => `there is no space to make ${best ? 'the best file' : types.join()}: ${why}`);
+}
+
 /** As a plan estimates it, but with one task for each tensor: the largest models would have a million. */
-async function estimateSeconds(run: Run, begunMs: number): Promise<number | undefined> {
+async function estimateRoughly(run: Run, begunMs: number): Promise<RunEstimate> {
   const planned = await planExpected(run, { sketch: 'tensors' });
-  return (await estimate(run, planned, begunMs)).seconds ?? undefined;
+  return await estimate(run, planned, begunMs);
 }
 
 /** Undefined if this model does not allow the command; a fault of the network is still reported. */

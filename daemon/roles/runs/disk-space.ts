@@ -1,8 +1,9 @@
 /** Finds the disks that a run writes to, and what is still missing on them of its outputs and its source. */
 
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
-import { remedies } from '../../../proto/remedy.ts';
-import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
+import { freeSpaceOn, remedies } from '../../../proto/remedy.ts';
+import { sizeText } from '../../../proto/sizes.ts';
+import { type Disk, missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Source } from '../../ports/index.ts';
@@ -20,22 +21,48 @@ export class DiskTooSmall extends FaultError {
   }
 }
 
+/** Restarts a run with a work folder in `parent`. Its message is for the user. */
+export class MoveWork extends Error {
+  readonly parent: string;
+  readonly hasDownloads: boolean;
+
+  constructor(message: string, parent: string, hasDownloads: boolean) {
+    super(message);
+    this.parent = parent;
+    this.hasDownloads = hasDownloads;
+  }
+}
+
+export function describeMove(data: Disk, out: Disk, hasDownloads: boolean): string {
+  const moved = hasDownloads ? 'downloads and sums' : 'sums';
+  return `the data directory's drive ${data.drive} has only ${sizeText(data.freeBytes)} free, so the run keeps its ${moved} on the drive ${out.drive}`;
+}
+
+/** A partial download in the data directory is of no use afterwards, so it joins the cache, which is trimmed. */
+export async function moveWork(move: MoveWork, { remote }: Source): Promise<never> {
+  if (move.hasDownloads) await remote?.forget(false).catch(() => undefined);
+  throw move;
+}
+
 /**
  * @param outDir is named if its disk is the one that lacks space
  * @throws DiskTooSmall
  */
 export function requireSpace(parts: readonly WrittenPart[], outDir?: string): void {
-  for (const id of new Set(parts.map(({ disk }) => disk?.id))) {
-    const here = parts.filter(({ disk }) => disk?.id === id);
+  for (const disk of new Map(parts.map(({ disk }) => [disk?.id, disk])).values()) {
+    const here = parts.filter((part) => part.disk?.id === disk?.id);
     const why = missingSpace(here);
-    if (why !== undefined) throw new DiskTooSmall(id, why, outDir ? adviseOn(here, outDir) : {});
+    if (disk && why !== undefined)
+      throw new DiskTooSmall(disk.id, why, adviseOn(here, disk, outDir));
   }
 }
 
-/** Cleaning frees only the disk of the data directory, and another folder helps only the outputs. */
-function adviseOn(parts: readonly WrittenPart[], outDir: string): FaultDetail {
-  const { freeSpace, folder, clean, retry } = remedies;
-  if (!parts.some(({ name }) => name === 'outputs')) return { remedies: [freeSpace, clean, retry] };
+/** Cleaning frees only the disk of downloads and sums, and another folder helps only the outputs. */
+function adviseOn(parts: readonly WrittenPart[], { drive }: Disk, outDir?: string): FaultDetail {
+  const { folder, clean, retry } = remedies;
+  const freeSpace = freeSpaceOn(drive);
+  if (!parts.some(({ name }) => name === 'outputs' || name === 'matrix'))
+    return { remedies: [freeSpace, clean, retry] };
   const isShared = parts.some(({ name }) => name === 'download' || name === 'sums');
   return { file: outDir, remedies: [freeSpace, folder, ...(isShared ? [clean] : [])] };
 }
@@ -45,7 +72,7 @@ export async function findDisk(
   { freeSpaceOf }: RunPorts,
 ): Promise<WrittenPart['disk']> {
   const space = await freeSpaceOf(directory, []);
-  return space && { id: space.disk, freeBytes: space.freeBytes };
+  return space && { id: space.disk, drive: space.drive, freeBytes: space.freeBytes };
 }
 
 /** The names of all files that may have blocks of these outputs. */

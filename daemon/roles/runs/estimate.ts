@@ -13,6 +13,7 @@ import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { previewRun } from '../../core/advice/preview.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import { withDrives } from '../../core/estimate/drives.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { slowdownOf, underLoad } from '../../core/estimate/load.ts';
 import { estimatePassSpeed } from '../../core/estimate/pass-speed.ts';
@@ -38,6 +39,7 @@ import type { Passes, PassSpec } from '../../core/run/passes.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import { chooseStrategy, comparesPlainTypes } from '../../core/run/strategy.ts';
 import { countDownloads } from '../../core/run/stream-plan.ts';
+import { listOnDataDisk, listRequired, listWritten } from '../../core/run/work-disk.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
@@ -139,7 +141,14 @@ async function completeEstimate(run: Run, { request, setup }: TimedRun): Promise
   const loaded = underLoad(idle, request.slowdown ?? 1);
   const timed = withSetup(await withSourceReads(loaded, request, run), setup);
   const found = withMemory(withDisks(timed, request, run), request.plan, run);
-  return run.head ? withHead(found, run.head) : found;
+  const { conditions, strategy } = run;
+  const { disks } = conditions;
+  const required = disks.data?.id === disks.out?.id ? [] : listRequired(conditions, strategy);
+  return withDrives(
+    run.head ? withHead(found, run.head) : found,
+    listWritten(conditions, strategy),
+    listOnDataDisk(required, disks),
+  );
 }
 
 async function estimateAlone(

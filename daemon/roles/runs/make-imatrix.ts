@@ -9,15 +9,18 @@ import { noticeEvent } from '../../../proto/events/notices.ts';
 import type { TensorInputs } from '../../../proto/formats/output-records.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
+import { type Disk, missingSpace } from '../../core/estimate/disk-space.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { statisticsOf } from '../../core/importance/show-statistics.ts';
 import { hideNames } from '../../core/importance/text-names.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import { calibrationBytes, matrixBytes } from '../../core/run/disk-use.ts';
+import type { PassSpec } from '../../core/run/passes.ts';
 import { planPass } from '../../core/run/passes.ts';
 import { ALL_LAYERS } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
@@ -40,7 +43,15 @@ import { calibrate } from '../windows/window-loop.ts';
 import { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import { isSingle, type Windows } from '../windows/windows.ts';
 import { checkMatrix } from './check-outputs.ts';
-import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './disk-space.ts';
+import {
+  describeMove,
+  findDisk,
+  MoveWork,
+  moveWork,
+  requireSpace,
+  undownloadedBytes,
+  workersDownload,
+} from './disk-space.ts';
 import { requireMemory } from './imatrix/memory-use.ts';
 import { writeImatrix } from './imatrix/write-imatrix.ts';
 import { recordSingleOutput } from './output-records.ts';
@@ -118,6 +129,7 @@ async function measureAlone(
   const text = await openCalibration(calibration, described.whole, ports, drain);
   const pass = planPass(forward, described.whole, calibration, text.calibration.chunks.length);
   requireMemory(pass, false, ports);
+  await placeWork({ request, source, described, pass, directory }, ports);
   const digests = await fingerprint(source, model, files, progress, drain);
   // The sum with other matrices also depends on those.
   const inputs =
@@ -148,6 +160,33 @@ async function measureAlone(
   }
   const windows = await openPassWindows({ source, described }, pass, ports, context);
   return { measured: cached ?? (await measureIn(windows, opened)), inputs };
+}
+
+interface PlacedWork {
+  readonly request: MakeImatrixRequest;
+  readonly source: Source;
+  readonly described: DescribedSource;
+  readonly pass: PassSpec;
+  /** The folder of the matrix. */
+  readonly directory: string;
+}
+
+/** @throws MoveWork if the download and the sums fit only on the drive of the matrix */
+async function placeWork(
+  { request, source, described, pass, directory }: PlacedWork,
+  ports: RunPorts,
+): Promise<void> {
+  const data = await findDisk(ports.dataDirectory, ports);
+  const out = await findDisk(directory, ports);
+  if (ports.movedWork !== 'nothing' || !data || !out || data.id === out.id) return;
+  const isShared = workersDownload(request, source, ports);
+  const download = isShared ? 0 : await undownloadedBytes(source, described);
+  const sums = calibrationBytes(pass, ports.network()?.peers().length ?? 0, ALL_LAYERS);
+  const fits = (disk: Disk, bytes: number): boolean =>
+    missingSpace([{ name: 'sums', bytes, disk }]) === undefined;
+  if (fits(data, download + sums) || !fits(out, download + sums + matrixBytes(pass))) return;
+  const text = describeMove(data, out, download > 0);
+  await moveWork(new MoveWork(text, directory, download > 0), source);
 }
 
 async function measureIn(windows: Windows, opened: OpenedMeasurement): Promise<Measured | Reused> {

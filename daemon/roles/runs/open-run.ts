@@ -43,7 +43,7 @@ export type PassInputs = RunContext &
   >;
 
 interface ReleaseParts {
-  /** The MTP head of a release. */
+  /** The MTP head of a release, or the mmproj file that is copied for a GGUF. */
   readonly head?: LaterOutput | undefined;
   /** Records which machine has made each block of a release. */
   readonly onAttested?: CoordinatorParts['onAttested'];

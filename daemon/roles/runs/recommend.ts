@@ -208,7 +208,9 @@ function outputPath({ spec }: PassInputs, { files: { left } }: RunResult, file: 
 }
 
 function firstMmproj(run: PassInputs, result: RunResult): Recommendation['mmproj'] {
-  const { encoders, name } = run.described;
+  const { encoders, givenMmproj, name } = run.described;
+  if (givenMmproj)
+    return { path: outputPath(run, result, givenMmproj.copy.file), bytes: givenMmproj.bytes };
   const [type] = encoders?.types ?? [];
   const output = type && result.blocks.outputs.find(({ file }) => file === mmprojFile(name, type));
   return output && { path: outputPath(run, result, output.file), bytes: output.layout.fileBytes };

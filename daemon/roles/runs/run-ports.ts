@@ -10,6 +10,7 @@ import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import type {
   Clock,
+  DiskSpace,
   DurableFolders,
   FolderFiles,
   Kernels,
@@ -48,6 +49,8 @@ export interface SourceOptions {
   readonly workingDirectory?: string;
   readonly hub?: HubAccess;
   readonly keepSource?: boolean;
+  /** The folder of all downloads, if it is not the one in the data directory. */
+  readonly downloads?: string;
   /** Only headers and small files will be read, so another run may have the source open. */
   readonly dryRun?: boolean;
   /** With `dryRun`: the source may stay open for hours, so it must not block other runs. */
@@ -106,12 +109,11 @@ export interface RunPorts
   readonly freeSpaceOf: (
     directory: string,
     files: readonly string[],
-  ) => Promise<
-    | { readonly disk: string; readonly freeBytes: number; readonly allocatedBytes: number }
-    | undefined
-  >;
-  /** The directory for downloaded sources and stored sums. */
+  ) => Promise<DiskSpace | undefined>;
+  /** The directory for downloaded sources and stored sums: the data directory, or the run's work folder. */
   readonly dataDirectory: string;
+  /** What the run keeps in a work folder on the drive of its outputs. Absent if it cannot have one. */
+  readonly movedWork?: 'nothing' | 'sums' | 'all';
   /** Gives `use` the path of a temporary file with these weights, since kernels read weights from files. */
   readonly withWeights: <Result>(
     bytes: Uint8Array,
@@ -119,8 +121,10 @@ export interface RunPorts
   ) => Promise<Result>;
 }
 
-/** An output that a later run makes from another source, and that this run's plan and checks count. */
+/** An output that is made afterwards from another file, and that this run's plan and checks count. */
 export interface LaterOutput {
+  /** Its name in messages about space. */
+  readonly part: 'MTP head' | 'mmproj';
   readonly output: EventOf<'plan'>['outputs'][number];
   readonly sourceBytes: number;
   readonly downloadBytes: number;

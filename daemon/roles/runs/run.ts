@@ -18,8 +18,9 @@ import type { Report } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { isEmbedder } from '../../core/advice/model-use.ts';
-import type { Outputs } from '../../core/run/outputs.ts';
+import type { Outputs, OutputsRequest } from '../../core/run/outputs.ts';
 import { comparesPlainTypes } from '../../core/run/strategy.ts';
+import { withGivenMmproj } from '../inputs/open-encoders.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { withoutUnverified } from '../proof/quarantine.ts';
 import { doneEvent } from '../shared/progress.ts';
@@ -37,6 +38,7 @@ import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { beginCalibration, saveImatrix } from './calibrate.ts';
+import { copyMmproj, planMmprojCopy } from './companions/copy-mmproj.ts';
 import { dropOutgrownDrafts, openDrafts, withDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
@@ -55,7 +57,7 @@ import { addBetterPlainTypes } from './search/plain-fallback.ts';
 import { beginSearch, chooseTypes, fetchForSearch, leaveHeads } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
-import { readHeaders, withSession } from './session.ts';
+import { readHeaders, type Session, withSession } from './session.ts';
 import { writeLayoutRecipe } from './write-recipe.ts';
 
 // A machine may lose an output while later windows run, which takes one more sweep.
@@ -75,14 +77,11 @@ export async function runCommand(
     return await makeImatrix(command, withoutUnverified(ports), report, drain);
   const { request } = await checkRequest(command, ports);
   await withSession(request, { ports, report, drain }, async (session) => {
-    const described = await readHeaders(session);
-    const destination = findDestination(request, ports);
-    const run = await openRun(
-      session,
-      await selectCommand(session, command, described, destination),
-    );
+    const run = await openCommand(session, command);
+    const { givenMmproj } = run.described;
     if (command.kind === 'quantize' && command.dryRun) return await reportPlan(run, command);
     let result = await makeOutputs(run);
+    if (givenMmproj) await copyMmproj(run, givenMmproj);
     await writeLayoutRecipe(run);
     if (command.kind === 'quantize' && (command.best || command.gpu)) {
       reportReady(run, result, command.sizes);
@@ -94,6 +93,22 @@ export async function runCommand(
       recommend(run, result);
     await finishRun(run, result);
   });
+}
+
+async function openCommand(session: Session, command: OutputsRequest): Promise<Run> {
+  const { request, source, ports, drain } = session;
+  const headers = await readHeaders(session);
+  // The coordinator of assigned work collects only the files of its own plan.
+  const takesMmproj =
+    command.kind === 'quantize' &&
+    (command.mmproj ?? 'auto') === 'auto' &&
+    ports.command !== undefined;
+  const described = takesMmproj ? await withGivenMmproj(headers, source, drain) : headers;
+  const destination = findDestination(request, ports);
+  const selection = await selectCommand(session, command, described, destination);
+  const { givenMmproj } = described;
+  const head = givenMmproj && (await planMmprojCopy(session, givenMmproj, destination.outDir));
+  return await openRun(session, selection, { head });
 }
 
 async function makeAndFinish(run: Run): Promise<RunResult> {

@@ -32,7 +32,7 @@ import type { Destination } from '../../core/run/run-spec.ts';
 import { assert } from '../../util/assert.ts';
 import { checkRounding } from '../inputs/check-adapter.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
+import { mmprojOutputs, noteLeftMmproj, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { checkRunnable, measuredOf } from '../measure/measure-source.ts';
@@ -148,7 +148,14 @@ export async function selectOutputs(
       : (commandRecipe?.outputs.map(({ ftype }) => ftype.name) ?? []);
   const rounded = source.merged ? await checkRounding(source.merged, types, drain) : [];
   const oldest = describeOldestLlama(described.model);
-  const notices = [...described.notices, ...rounded, ...unused, ...(oldest ? [oldest] : [])];
+  const left = await noteTextOnly(session, request, described, destination);
+  const notices = [
+    ...described.notices,
+    ...left,
+    ...rounded,
+    ...unused,
+    ...(oldest ? [oldest] : []),
+  ];
   for (const event of admitNotices(notices, request.allow)) report(event);
   const selection = { described, model: toSourceModel(described), destination };
   if (request.kind === 'convert') {
@@ -168,6 +175,17 @@ export async function selectOutputs(
     ...selection,
     outputs: quantizedOutputs(quantization, described, mmprojOutputs(described)),
   };
+}
+
+/** A release and a spread run have only files that quantd makes itself. */
+async function noteTextOnly(
+  { source, execution }: Session,
+  { mmproj }: OutputsRequest,
+  described: DescribedSource,
+  { isRelease }: Destination,
+): Promise<string[]> {
+  const isLeft = mmproj === 'auto' && (isRelease || execution === 'delegated');
+  return isLeft ? await noteLeftMmproj(described, source) : [];
 }
 
 /** A mix of another size than a type's has a label of its own, so no search is needed to know these. */

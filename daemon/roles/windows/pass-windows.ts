@@ -2,7 +2,7 @@
 
 import type { PassSpec } from '../../core/run/passes.ts';
 import { choosePassWindows } from '../../core/run/strategy.ts';
-import type { Clock, Source } from '../../ports/index.ts';
+import type { Clock, DiskSpace, Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import type { MeasureContext } from '../measure/prepare-measure.ts';
 import type { Offer } from '../shared/offers.ts';
@@ -18,7 +18,7 @@ export interface PassWindowPorts {
   readonly freeSpaceOf: (
     directory: string,
     files: readonly string[],
-  ) => Promise<{ readonly disk: string; readonly freeBytes: number } | undefined>;
+  ) => Promise<DiskSpace | undefined>;
 }
 
 export async function openPassWindows(
@@ -29,7 +29,7 @@ export async function openPassWindows(
 ): Promise<Windows> {
   if (source.remote || offer.bytesPerSecond === 0) return singleWindow;
   const space = await freeSpaceOf(dataDirectory, []);
-  const data = space && { id: space.disk, freeBytes: space.freeBytes };
+  const data = space && { id: space.disk, drive: space.drive, freeBytes: space.freeBytes };
   const files = listWeightFiles(source, described);
   const weights = { files, cutWindows: () => cutWindows(source, described, pass.forward) };
   const workers = homes.workers.map(({ hello }) => hello.totalMemoryBytes ?? Infinity);

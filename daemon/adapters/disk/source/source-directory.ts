@@ -126,10 +126,12 @@ interface Found {
 
 class SourceDirectory implements Source {
   readonly named?: string;
+  readonly near: Source['near'];
   readonly place: NonNullable<Source['place']>;
   readonly notices: readonly Notice[];
   readonly #root: string;
   readonly #files: ReadonlyMap<string, FileIdentity>;
+  readonly #included = new Map<string, FileIdentity>();
   readonly #pinned: PinnedFiles;
   readonly #records: HfRecords | undefined;
   readonly #notify: SourceOptions['notify'];
@@ -137,6 +139,10 @@ class SourceDirectory implements Source {
 
   constructor({ root, files, notices, records, folder, named }: Found, options: SourceOptions) {
     if (named !== undefined) this.named = named;
+    this.near =
+      named === undefined
+        ? undefined
+        : { list: () => listNear(root, named), include: (file) => this.#include(file) };
     this.place = placeOf(root, folder);
     this.notices = notices;
     this.#root = root;
@@ -144,10 +150,18 @@ class SourceDirectory implements Source {
     this.#notify = options.notify;
     this.#files = files;
     this.#pinned = new PinnedFiles(root, options, async (file) => {
-      const identity = files.get(file);
+      const identity = files.get(file) ?? this.#included.get(file);
       if (identity === undefined) throw new FaultError(sourceFaults.fileMissing, { file });
       return identity;
     });
+  }
+
+  async #include(file: string): Promise<SourceEntry> {
+    const found = await statOf(join(this.#root, file), file, sourceFaults.brokenLink);
+    if (!found.isFile()) throw new FaultError(sourceFaults.notRegular, { file });
+    const identity = this.#included.get(file) ?? identityOf(found);
+    this.#included.set(file, identity);
+    return { file, bytes: identity.bytes };
   }
 
   async list(): Promise<readonly SourceEntry[]> {
@@ -189,7 +203,7 @@ class SourceDirectory implements Source {
     if (found === undefined) return false;
     const there = identityOf(found);
     const real = await realpath(path).catch(() => path);
-    return [...this.#files].some(([file, identity]) => {
+    return [...this.#files, ...this.#included].some(([file, identity]) => {
       return join(this.#root, file) === real || isOneFile(identity, there);
     });
   }
@@ -262,6 +276,16 @@ async function listParts(root: string, named: string): Promise<ReadonlyMap<strin
   const files: [string, FileIdentity][] = [[named, first]];
   for (const entry of parts) files.push(...(await listFile(root, entry.name, entry)));
   return new Map(files.sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/** The parts of a split GGUF often have a folder of their own, below the other files of their model. */
+async function listNear(root: string, named: string): Promise<string[]> {
+  const folders = PART_PATTERN.test(named) ? ['', '../'] : [''];
+  const lists = folders.map(async (folder) => {
+    const names = await readdir(join(root, folder)).catch(() => []);
+    return names.filter((name) => /^[^.].*\.gguf$/.test(name)).map((name) => folder + name);
+  });
+  return (await Promise.all(lists)).flat().sort();
 }
 
 async function listFile(

@@ -5,6 +5,7 @@
  */
 
 import { streamText } from '../../../../proto/events/estimate.ts';
+import { isTrial } from '../../../../proto/formats/run-record.ts';
 import { sizeText } from '../../../../proto/sizes.ts';
 import { runId } from '../../../core/ids/unit-id.ts';
 import type { RunConditions } from '../../../core/run/conditions.ts';
@@ -12,6 +13,7 @@ import { describeExtraReads, describeStream } from '../../../core/run/describe-s
 import { isStreamAsked, longestPass } from '../../../core/run/run-spec.ts';
 import { chooseStrategy, type Strategy, whyNotStreamed } from '../../../core/run/strategy.ts';
 import { findSweepSpace, type StreamPlan } from '../../../core/run/stream-plan.ts';
+import { planMovedWork } from '../../../core/run/work-disk.ts';
 import type { Source } from '../../../ports/index.ts';
 import { assert } from '../../../util/assert.ts';
 import { once } from '../../../util/once.ts';
@@ -31,7 +33,7 @@ import {
   type WindowParts,
   type Windows,
 } from '../../windows/windows.ts';
-import { requireSpace } from '../disk-space.ts';
+import { describeMove, findDisk, MoveWork, moveWork, requireSpace } from '../disk-space.ts';
 import type { StrategyInputs } from '../run-ports.ts';
 import { followHomePlan, nameKeptFolder, openSegmentPool } from './open-pool.ts';
 import { measureConditions, measureStreamDisks } from './run-conditions.ts';
@@ -56,10 +58,12 @@ type OpenedSource = Pick<RunWindows, 'source' | 'windows' | 'quarantine'>;
 export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
   const { spec, source, execution, ports, report } = run;
   const strategyRecord = await StrategyRecord.open(run);
-  const conditions = await measureConditions(run, strategyRecord);
+  const { conditions, strategy } = await placeWork(
+    run,
+    await measureConditions(run, strategyRecord),
+  );
   const why = isStreamAsked(spec) && execution === 'local' && whyNotStreamed(conditions);
   if (why) report({ type: 'notice', text: `the source is not streamed: ${why}` });
-  const strategy = chooseStrategy(conditions);
   const extraReads = describeExtraReads(spec, strategy);
   if (extraReads) report({ type: 'notice', text: extraReads });
   const chosen = { ...run, conditions, strategy, strategyRecord };
@@ -72,6 +76,29 @@ export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
   const openSamples = () => CheckedFiles.open(folder, { ...ports, measurements });
   const state = new WindowState(strategyRecord.findFolder(strategy), openSamples, ports.sha256);
   return { ...opened, conditions, strategy, strategyRecord, state };
+}
+
+/** @throws MoveWork if the work belongs on the drive of the outputs. A plan only counts it there. */
+async function placeWork(
+  { spec, source, ports, report }: StrategyInputs,
+  conditions: RunConditions,
+): Promise<Pick<RunWindows, 'conditions' | 'strategy'>> {
+  const strategy = chooseStrategy(conditions);
+  const { data, out } = conditions.disks;
+  const hasDownloads = conditions.weights.missingBytes > 0;
+  // The source may have left the cache since the sums were moved.
+  const lacksSource = ports.movedWork === 'sums' && hasDownloads;
+  const moved = ports.movedWork === 'nothing' ? planMovedWork(conditions, strategy) : undefined;
+  if (!(moved || lacksSource) || !data || !out) return { conditions, strategy };
+  const text = moved ? describeMove(data, out, hasDownloads) : 'the source is downloaded again';
+  if (!isTrial(spec.request)) {
+    // Users upload the folder of a release as it is.
+    const { directory } = ports.splitPath(spec.outDir);
+    const isAbove = spec.isRelease && (await findDisk(directory, ports))?.id === out.id;
+    await moveWork(new MoveWork(text, isAbove ? directory : spec.outDir, hasDownloads), source);
+  }
+  report({ type: 'notice', text });
+  return moved ?? { conditions, strategy };
 }
 
 function openStored(run: ChosenRun): OpenedSource {

@@ -93,7 +93,7 @@ function listHeadParts(
 ): WrittenPart[] {
   if (head === undefined) return [];
   const disks = out?.id === data?.id ? [out] : [out, data];
-  return disks.map((disk) => ({ name: 'MTP head', bytes: head.bytesOn(disk?.id), disk }));
+  return disks.map((disk) => ({ name: head.part, bytes: head.bytesOn(disk?.id), disk }));
 }
 
 /** @param expectsWorkers is true after a restart, when the workers of the run may not have reconnected yet */
