@@ -145,6 +145,15 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
 // Hashing so few bytes takes less time than handing them to another thread and back.
 const HASHED_HERE_BYTES_MAX = 32 * 1024;
 
+/** Refining goes to the card, and small hashes stay on this thread. */
+function withGpuJobs(addon: ReturnType<typeof loadKernels>, gpu: MachineGpu) {
+  const jobs = new GpuJobs(addon, gpu);
+  const hash = async (bytes: Uint8Array): Promise<Uint8Array> =>
+    bytes.length <= HASHED_HERE_BYTES_MAX ? new Uint8Array(sha256(bytes)) : addon.sha256(bytes);
+  const quantize: GpuJobs['quantize'] = (job) => jobs.quantize(job);
+  return { ...addon, quantize, sha256: hash };
+}
+
 /** Everything that executes runs, for this machine and for others. */
 async function openWork(settings: Settings, limits: MachineLimits, log: LogFile) {
   const usage = new OwnUsage(clock, settings.threads);
@@ -160,11 +169,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
     log,
   );
   limits.gpu.follow(gpu, settings, log);
-  const jobs = new GpuJobs(addon, gpu);
-  const hash = async (bytes: Uint8Array): Promise<Uint8Array> =>
-    bytes.length <= HASHED_HERE_BYTES_MAX ? new Uint8Array(sha256(bytes)) : addon.sha256(bytes);
-  const quantize: GpuJobs['quantize'] = (job) => jobs.quantize(job);
-  const kernels = usage.timeQuantizing({ ...addon, quantize, sha256: hash });
+  const kernels = usage.timeQuantizing(withGpuJobs(addon, gpu));
   const openForward: MeasureTools['openForward'] = ({ threads, mayUseGpu } = {}) => {
     const cpu = forwardOpener(settings)(threads);
     return usage.timeLayers(mayUseGpu ? withGpuLayers(cpu, gpu) : cpu);

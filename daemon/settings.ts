@@ -9,6 +9,7 @@ import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { FaultError, reasonOf } from '../proto/fault.ts';
 import type { LimitsFile } from '../proto/formats/limits-file.ts';
+import { step } from '../proto/remedy.ts';
 import { accessOfEnvironment, allowsLogin } from '../proto/requests/hub-access.ts';
 import {
   badOption,
@@ -158,7 +159,7 @@ export function parseLog(wanted = ''): boolean {
   if (wanted === '' || wanted === 'peers') return wanted === 'peers';
   throw new FaultError(optionFaults.badArgument, {
     why: `QUANTD_LOG is ${wanted}`,
-    hint: 'set it to peers, or unset it',
+    remedies: [step('set it to peers, or unset it')],
   });
 }
 

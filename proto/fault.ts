@@ -31,9 +31,10 @@ export interface FaultKind {
   readonly code: `QD-${number}`;
   readonly exit: ExitCode;
   readonly what: string;
-  readonly hint: string;
-  /** The hint as data. A kind needs them if the dashboard can meet it and its hint names an option. */
-  readonly remedies?: readonly Remedy[];
+  /** The terminal's hint and the page's buttons are both made from them. */
+  readonly remedies: readonly Remedy[];
+  /** Set if `what` names options, which mean nothing on the page. */
+  readonly isAboutOptions?: true;
   readonly areas?: readonly FaultArea[];
 }
 
@@ -66,7 +67,7 @@ export interface FaultDetail {
   /** The line in a text file, from 1. */
   readonly line?: number;
   readonly why?: string;
-  /** Replaces the kind's hint if the caller has a better one. */
+  /** Better advice for a terminal. The page keeps the remedies. */
   readonly hint?: string;
   /** Replace the kind's remedies, and its hint unless the caller gives one. */
   readonly remedies?: readonly Remedy[];
@@ -77,6 +78,7 @@ export interface FaultMessage extends FaultDetail {
   readonly exit: ExitCode;
   readonly what: string;
   readonly hint: string;
+  readonly isAboutOptions?: true;
   readonly areas?: readonly FaultArea[];
 }
 
@@ -92,16 +94,17 @@ export class FaultError extends Error {
   }
 
   toMessage(): FaultMessage {
-    const { code, exit, what, hint, areas } = this.kind;
-    const own = this.detail.remedies;
-    const remedies = own ?? this.kind.remedies;
+    const { code, exit, what, isAboutOptions, areas } = this.kind;
+    const { remedies: all = this.kind.remedies, hint = toHint(all), ...place } = this.detail;
+    const remedies = all.filter(({ kind }) => kind !== 'terminal');
     return {
-      ...this.detail,
+      ...place,
       code,
       exit,
       what,
-      hint: this.detail.hint ?? (own ? toHint(own) : hint),
-      ...(remedies && { remedies }),
+      hint,
+      ...(remedies.length > 0 && { remedies }),
+      ...(isAboutOptions && { isAboutOptions }),
       ...(areas && { areas }),
     };
   }

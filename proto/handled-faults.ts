@@ -1,80 +1,96 @@
 /** Faults that one layer raises and another handles, where the second may not import the first. */
 
 import { exitCodes, type FaultKind } from './fault.ts';
-import { remedies, step } from './remedy.ts';
+import { inTerminal, remedies, step } from './remedy.ts';
 
 export const handledFaults = {
   badUsage: {
     code: 'QD-1002',
     exit: exitCodes.usage,
     what: 'invalid command line',
-    hint: 'run quantd --help for the commands, or quantd COMMAND --help for their options',
+    remedies: [
+      inTerminal('run quantd --help for the commands, or quantd COMMAND --help for their options'),
+    ],
   },
   sourceMissing: {
     code: 'QD-6201',
     exit: exitCodes.input,
     what: 'no such file or directory',
-    hint: 'check the path; for a model on a hub, use org/name',
+    remedies: [step('check the path; for a model on a hub, use org/name')],
   },
   hubUnreachable: {
     code: 'QD-2507',
     areas: ['hub'],
     exit: exitCodes.network,
     what: 'the hub cannot be reached',
-    hint: 'check the connection, or choose a mirror with --hub-url; the same command continues',
-    remedies: [remedies.connection, remedies.retry],
+    remedies: [
+      inTerminal(
+        'check the connection, or choose a mirror with --hub-url; the same command continues',
+      ),
+      remedies.connection,
+      remedies.retry,
+    ],
   },
   otherSigner: {
     code: 'QD-6901',
     exit: exitCodes.usage,
     what: 'another key has signed this release, and an update would sign its files as yours',
-    hint: 'if you trust that key, add --signer with it',
+    remedies: [inTerminal('if you trust that key, add --signer with it')],
   },
   otherTensors: {
     code: 'QD-6902',
     exit: exitCodes.usage,
     what: 'the tensors of the release cannot be kept',
-    hint: 'add --overwrite to quantize everything again',
+    remedies: [inTerminal('add --overwrite to quantize everything again')],
   },
   hubOffline: {
     code: 'QD-2526',
     exit: exitCodes.input,
     what: "quantd is offline, and the hub's cache on this machine lacks a file",
-    hint: 'with a connection: hf download org/name, or unset HF_HUB_OFFLINE',
-    remedies: [step('download the model first, or start quantd again without the offline mode')],
+    remedies: [
+      inTerminal('with a connection: hf download org/name, or unset HF_HUB_OFFLINE'),
+      step('download the model first, or start quantd again without the offline mode'),
+    ],
   },
   badTemplate: {
     code: 'QD-8432',
     exit: exitCodes.input,
     what: 'the chat template of the model cannot be parsed',
-    hint: 'fix the template (chat_template.jinja if there is one, else chat_template in tokenizer_config.json), or calibrate on a file of plain text: --calibration FILE',
-    remedies: [step('correct its chat template'), remedies.model],
+    remedies: [
+      inTerminal(
+        'fix the template (chat_template.jinja if there is one, else chat_template in tokenizer_config.json), or calibrate on a file of plain text: --calibration FILE',
+      ),
+      step('correct its chat template'),
+      remedies.model,
+    ],
   },
   refusedMessages: {
     code: 'QD-8433',
     exit: exitCodes.input,
     what: 'the chat template of the model rejects a conversation',
-    hint: 'write conversations as the model card shows them, or give plain text samples: {"text":"..."}',
+    remedies: [
+      step(
+        'write conversations as the model card shows them, or give plain text samples: {"text":"..."}',
+      ),
+    ],
   },
   locked: {
     code: 'QD-6103',
     areas: ['disk'],
     exit: exitCodes.environment,
     what: 'another run is using this directory',
-    hint: 'wait for it to finish, or choose another directory',
+    remedies: [step('wait for it to finish, or choose another directory')],
   },
   interrupted: {
     code: 'QD-1301',
     exit: exitCodes.interrupted,
     what: 'the run was interrupted; finished work is kept',
-    hint: 'run the same command again to continue',
-    remedies: [remedies.retry],
+    remedies: [inTerminal('run the same command again to continue'), remedies.retry],
   },
   noSuchRun: {
     code: 'QD-7101',
     exit: exitCodes.usage,
     what: 'no run with this number is active',
-    hint: 'list them with quantd runs',
-    remedies: [step('reload this page')],
+    remedies: [inTerminal('list them with quantd runs'), step('reload this page')],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -27,6 +27,8 @@ export type Remedy =
   | { readonly kind: 'retry' }
   /** Something that the user does outside quantd. Its text names no option and no variable. */
   | { readonly kind: 'step'; readonly text: string }
+  /** The advice for a terminal, where that names options, variables or commands. The page leaves it out. */
+  | { readonly kind: 'terminal'; readonly text: string }
   /** A command for a shell, and what it is for. */
   | { readonly kind: 'command'; readonly purpose: string; readonly line: string };
 
@@ -34,6 +36,8 @@ export const step = (text: string): Remedy => ({ kind: 'step', text });
 
 /** @param drive its mount point, or its letter */
 export const freeSpaceOn = (drive: string): Remedy => step(`free some space on the drive ${drive}`);
+
+export const inTerminal = (text: string): Remedy => ({ kind: 'terminal', text });
 
 /** The remedies that many faults share. */
 export const remedies = {
@@ -70,8 +74,14 @@ export const remedies = {
  * @param quote makes one shell word of a source
  */
 export function toHint(list: readonly Remedy[], quote = (source: string) => source): string {
-  return list.map((remedy, at) => joint(list[at - 1], remedy) + toClause(remedy, quote)).join('');
+  // Such advice says in options what the other remedies say in buttons.
+  const hasOwnWords = list.some(({ kind }) => kind === 'terminal');
+  const shown = hasOwnWords ? list.filter(({ kind }) => kind === 'terminal') : list;
+  return shown.map((remedy, at) => joint(shown[at - 1], remedy) + toClause(remedy, quote)).join('');
 }
+
+export const hintOf = (kind: { readonly remedies: readonly Remedy[] }): string =>
+  toHint(kind.remedies);
 
 function joint(before: Remedy | undefined, remedy: Remedy): string {
   if (before === undefined) return remedy.kind === 'source' ? 'pass ' : '';
@@ -102,6 +112,7 @@ function toClause(remedy: Remedy, quote: (source: string) => string): string {
     case 'retry':
       return 'run the same command again';
     case 'step':
+    case 'terminal':
       return remedy.text;
     case 'command':
       return `${remedy.purpose}: ${remedy.line}`;

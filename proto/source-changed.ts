@@ -1,14 +1,19 @@
 /** The fault for a source that changes during a run. Adapters raise it, and roles react to it. */
 
 import { exitCodes, FaultError, type FaultKind } from './fault.ts';
-import { remedies, step } from './remedy.ts';
+import { inTerminal, remedies, step } from './remedy.ts';
 
 export const sourceChanged: FaultKind = {
   code: 'QD-6208',
   exit: exitCodes.input,
   what: 'a file of the model changed or disappeared while it was in use',
-  hint: 'let the download or the copy finish, then run the command again; add --overwrite if files were already finished from other weights',
-  remedies: [step('let the download or the copy finish'), remedies.retry],
+  remedies: [
+    inTerminal(
+      'let the download or the copy finish, then run the command again; add --overwrite if files were already finished from other weights',
+    ),
+    step('let the download or the copy finish'),
+    remedies.retry,
+  ],
 };
 
 /** The file was modified or replaced. A missing file has the same code, but its drive may only be unplugged. */
@@ -34,8 +39,10 @@ export const digestMismatch = {
   code: 'QD-2514',
   exit: exitCodes.mismatch,
   what: 'a downloaded file does not match the repository; it was deleted',
-  hint: 'run the same command again: it downloads this file again',
-  remedies: [remedies.retry],
+  remedies: [
+    inTerminal('run the same command again: it downloads this file again'),
+    remedies.retry,
+  ],
 } as const satisfies FaultKind;
 
 export function differsFromEarlier(range: {

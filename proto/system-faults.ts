@@ -7,58 +7,84 @@
  */
 
 import { exitCodes, type FaultDetail, FaultError, type FaultKind, inArea } from './fault.ts';
-import { remedies, step } from './remedy.ts';
+import { inTerminal, remedies, step } from './remedy.ts';
 
 export const systemFaults = inArea('disk', {
   diskFull: {
     code: 'QD-6102',
     exit: exitCodes.environment,
     what: 'the disk is full',
-    hint: 'free some space (quantd clean frees what earlier runs have left), then run the same command again: it continues',
-    remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
+    remedies: [
+      inTerminal(
+        'free some space (quantd clean frees what earlier runs have left), then run the same command again: it continues',
+      ),
+      remedies.freeSpace,
+      remedies.clean,
+      remedies.retry,
+    ],
   },
   tooManyFiles: {
     code: 'QD-6108',
     areas: ['machine', 'disk'],
     exit: exitCodes.environment,
     what: 'too many open files',
-    hint: 'raise the limit where quantd is started: ulimit -n 4096; the same command continues',
-    remedies: [step('close other programs'), remedies.retry],
+    remedies: [
+      inTerminal(
+        'raise the limit where quantd is started: ulimit -n 4096; the same command continues',
+      ),
+      step('close other programs'),
+      remedies.retry,
+    ],
   },
   readOnly: {
     code: 'QD-6109',
     exit: exitCodes.environment,
     what: 'the disk is read-only',
-    hint: 'choose a directory on another disk, or mount this one for writing',
-    remedies: [remedies.folder],
+    remedies: [
+      inTerminal('choose a directory on another disk, or mount this one for writing'),
+      remedies.folder,
+    ],
   },
   notAllowed: {
     code: 'QD-6110',
     exit: exitCodes.environment,
     what: 'permission denied',
-    hint: 'choose a directory of your own, or ask its owner; on Windows, also close programs that have the file open; on macOS, give your terminal, or node for a service, Full Disk Access',
-    remedies: [remedies.folder],
+    remedies: [
+      inTerminal(
+        'choose a directory of your own, or ask its owner; on Windows, also close programs that have the file open; on macOS, give your terminal, or node for a service, Full Disk Access',
+      ),
+      remedies.folder,
+    ],
   },
   fileTooLarge: {
     code: 'QD-6111',
     exit: exitCodes.environment,
     what: 'the file is too large for this file system',
-    hint: 'FAT32 limits files to 4 GiB: split the outputs with --split-max-size 3G, or choose another disk',
-    remedies: [remedies.folder],
+    remedies: [
+      inTerminal(
+        'FAT32 limits files to 4 GiB: split the outputs with --split-max-size 3G, or choose another disk',
+      ),
+      remedies.folder,
+    ],
   },
   gone: {
     code: 'QD-6112',
     exit: exitCodes.environment,
     what: 'a file or folder that quantd was using no longer exists',
-    hint: 'it was deleted, or its disk was unmounted; run the same command again',
-    remedies: [step('it was deleted, or its drive was unplugged; put it back'), remedies.retry],
+    remedies: [
+      inTerminal('it was deleted, or its disk was unmounted; run the same command again'),
+      step('it was deleted, or its drive was unplugged; put it back'),
+      remedies.retry,
+    ],
   },
   failing: {
     code: 'QD-6113',
     exit: exitCodes.environment,
     what: 'the disk reported an I/O error',
-    hint: 'check the system log (dmesg on Linux), and choose a directory on another disk',
-    remedies: [remedies.folder],
+    remedies: [
+      inTerminal('check the system log (dmesg on Linux), and choose a directory on another disk'),
+      remedies.folder,
+    ],
   },
 });
 

@@ -13,6 +13,7 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import type { Build } from '../../proto/build.ts';
 import { exitCodes, FaultError, reasonOf } from '../../proto/fault.ts';
+import { hintOf } from '../../proto/remedy.ts';
 import type { KernelsFailure } from '../../proto/reports/doctor.ts';
 import { commandFaults } from '../faults.ts';
 
@@ -41,7 +42,7 @@ export async function provideKernels(
   if (failure === undefined) return addon;
   throw new FaultError(commandFaults.noKernels, {
     why: prebuilt === undefined ? failure.why : `${prebuilt.why}; ${failure.why}`,
-    hint: prebuilt?.hint ?? failure.hint ?? commandFaults.noKernels.hint,
+    hint: prebuilt?.hint ?? failure.hint ?? hintOf(commandFaults.noKernels),
   });
 }
 

@@ -7,6 +7,7 @@
 import { realpathSync, rmSync } from 'node:fs';
 import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
+import { step } from '../../proto/remedy.ts';
 import { pickLimits } from '../../proto/requests/limit-options.ts';
 import { dataDirectory, stopIdleDaemon, waitForDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
@@ -35,7 +36,10 @@ export function addServiceCommands(program: Command): void {
       const isOurs = isInstalled(manager);
       if (!isOurs && (await stopIdleDaemon(directory)) !== undefined) {
         const hint = 'stop it first: Ctrl-C in the terminal of quantd up';
-        throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
+        throw new FaultError(commandFaults.alreadyRuns, {
+          file: directory,
+          remedies: [step(hint)],
+        });
       }
       // They are stored, and not part of the service's command, so that `quantd limits` can change them.
       const limits = pickLimits(options);

@@ -8,6 +8,7 @@ import { basename } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, FaultError } from '../../proto/fault.ts';
 import { modelName } from '../../proto/file-names.ts';
+import { step } from '../../proto/remedy.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { printJson, writeWrapped } from '../format.ts';
@@ -74,7 +75,11 @@ async function describeSource(
   if (inside.length > 0) {
     const more = inside.length > FILES_SHOWN_MAX ? ', …' : '';
     const hint = `name one of its files: ${inside.slice(0, FILES_SHOWN_MAX).join(', ')}${more}`;
-    throw new FaultError(importFaults.notAModel, { file: path, why: 'it is a folder', hint });
+    throw new FaultError(importFaults.notAModel, {
+      file: path,
+      why: 'it is a folder',
+      remedies: [step(hint)],
+    });
   }
   const model = await client.describeModel(path);
   if (model === undefined) {

@@ -15,6 +15,7 @@ import { basename, dirname, isAbsolute } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { FaultError } from '../../proto/fault.ts';
 import { modelName } from '../../proto/file-names.ts';
+import { step } from '../../proto/remedy.ts';
 import { rename, rm } from '../system/files.ts';
 import { join } from '../system/paths.ts';
 import { system } from '../system/system.ts';
@@ -64,7 +65,7 @@ function findModelsFolder(userHome: string): string {
   if (chosen === undefined) return join(home, 'models');
   if (isAbsolute(chosen) && existsSync(chosen)) return chosen;
   const hint = 'connect that drive, or choose another models folder in LM Studio';
-  throw new FaultError(importFaults.noLmStudio, { file: chosen, hint });
+  throw new FaultError(importFaults.noLmStudio, { file: chosen, remedies: [step(hint)] });
 }
 
 function readDownloadsFolder(file: string): string | undefined {

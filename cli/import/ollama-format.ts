@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../proto/fault.ts';
+import { hintOf } from '../../proto/remedy.ts';
 import type {
   ChatDelimiters,
   ChatFormat,
@@ -108,7 +109,7 @@ export async function chooseFormat(
   const isForced = hasForcedFormat(architecture);
   const mayUseJinja = hasJinja && !isForced;
   const refuse = (why: string): never => {
-    const upgrade = `try Ollama 0.30 or newer, or ${importFaults.noChatFormat.hint}`;
+    const upgrade = `try Ollama 0.30 or newer, or ${hintOf(importFaults.noChatFormat)}`;
     throw new FaultError(importFaults.noChatFormat, {
       why,
       hint: hasJinja || isForced ? undefined : upgrade,

@@ -10,7 +10,7 @@ import { existsSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type FaultDetail, FaultError } from '../../proto/fault.ts';
-import { remedies, step } from '../../proto/remedy.ts';
+import { hintOf, remedies, step } from '../../proto/remedy.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { commandFaults } from '../faults.ts';
 import { rm } from '../system/files.ts';
@@ -116,7 +116,7 @@ async function checkPlan(ollama: Ollama, planned: PlannedModels, view: ImportVie
 function nameTaken(name: string): FaultError {
   return new FaultError(importFaults.nameTaken, {
     why: `Ollama already has a different model called ${name}`,
-    hint: importFaults.nameTaken.hint,
+    hint: hintOf(importFaults.nameTaken),
     remedies: [remedies.name],
   });
 }
@@ -309,13 +309,21 @@ function suggestFix(error: string, version: string, model: GgufModelReport): Fau
   const unknownType = UNKNOWN_TYPES.find((type) => model.types.includes(type));
   if (unknownType !== undefined) {
     return {
-      hint: `Ollama may not support the type ${unknownType}: choose another type, or run the file in llama.cpp`,
+      remedies: [
+        step(
+          `Ollama may not support the type ${unknownType}: choose another type, or run the file in llama.cpp`,
+        ),
+      ],
     };
   }
   if (model.mtpLayers > 0 && !hasJinja(version))
     return { hint: MTP_HINT, remedies: [step('upgrade to Ollama 0.30 or newer'), remedies.retry] };
   return {
-    hint: `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`,
+    remedies: [
+      step(
+        `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`,
+      ),
+    ],
   };
 }
 

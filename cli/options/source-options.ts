@@ -84,11 +84,13 @@ export function sourceOf(given: string, hubUrl = process.env['HF_ENDPOINT']): st
   const mounted = mountedPath(text);
   if (mounted !== undefined && !existsSync(path)) {
     const what = 'this is a Windows path, which does not work in WSL';
+    const hint = `in WSL it is ${mounted}`;
     throw new ReportedFault({
       ...handledFaults.sourceMissing,
       file: text,
       what,
-      hint: `in WSL it is ${mounted}`,
+      hint,
+      remedies: [step(hint)],
     });
   }
   if (text.startsWith(HUB_PREFIX) || existsSync(path)) {
@@ -207,6 +209,7 @@ function ollamaFault(text: string): ReportedFault {
     file: text,
     why: "it looks like a model's name in Ollama",
     hint: ORIGINAL_NAME,
+    remedies: [step(ORIGINAL_NAME)],
   });
 }
 

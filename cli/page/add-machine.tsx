@@ -24,7 +24,6 @@ export interface Lan {
 
 const NOT_SWITCHED: Failure = {
   what: 'the port could not be changed',
-  hint: '',
   remedies: [
     {
       kind: 'command',

@@ -17,7 +17,7 @@ import { Action } from './shared/action.tsx';
 import { Fault } from './shared/fault.tsx';
 import { Notes } from './shared/notes.tsx';
 import { post } from './shared/requests.tsx';
-import { capitalize, isForTerminal, toSentence } from './shared/sentences.ts';
+import { capitalize, toSentence } from './shared/sentences.ts';
 import { Speed } from './speed.tsx';
 
 interface RunProps {
@@ -48,8 +48,7 @@ function findMood({ state, limit }: RunView): 'going' | 'done' | 'still' | 'trou
 
 function reasonText(run: RunView): string | undefined {
   if (run.limit?.kind === 'stuck') return `${run.limit.why}: add a machine below`;
-  const reason = RESTING[run.state] ?? limitText(run);
-  return reason !== undefined && isForTerminal(reason) ? undefined : reason;
+  return RESTING[run.state] ?? limitText(run);
 }
 
 export function Run({ run, own, from, isRestarting, onDismiss, children }: RunProps) {
@@ -159,8 +158,7 @@ export function RunRow({ line, onDismiss }: Omit<RunActionsProps, 'isMain'>) {
   const { run, state, kind, source, since, seconds, why, fault, machines } = line;
   const took = seconds > 0 ? `, took ${secondsText(seconds)}` : '';
   const failure = onDismiss ? undefined : fault?.what;
-  const place = why !== null && isForTerminal(why) ? 'a machine is paused' : why;
-  const reason = state === 'failed' ? failure : (RESTING[state] ?? place);
+  const reason = state === 'failed' ? failure : (RESTING[state] ?? why);
   const outputs = outputsText({ types: line.types }) + (line.best ? ', best file' : '');
   return (
     <li id={`run-${run}`} tabIndex={-1}>

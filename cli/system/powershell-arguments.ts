@@ -2,6 +2,7 @@
 
 import { homedir } from 'node:os';
 import { FaultError } from '../../proto/fault.ts';
+import { step } from '../../proto/remedy.ts';
 import { commandFaults } from '../faults.ts';
 
 const TILDE = /(?<=^|^--[\w-]+=)~(?=[/\\]|$)/;
@@ -14,7 +15,7 @@ export function repairArgument(argument: string): string {
   if (path === undefined) return argument.replace(TILDE, () => homedir());
   throw new FaultError(commandFaults.badUsage, {
     why: `the shell has turned the backslash after ${path} into a quote`,
-    hint: 'remove the backslash at the end of that path',
+    remedies: [step('remove the backslash at the end of that path')],
   });
 }
 

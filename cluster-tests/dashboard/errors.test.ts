@@ -10,11 +10,10 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { isForTerminal } from '../../cli/page/shared/sentences.ts';
 import { defects } from '../../proto/defects.ts';
 import { admitNotices, defect } from '../../proto/events/notices.ts';
 import { FaultError, type FaultKind, type FaultMessage } from '../../proto/fault.ts';
-import { remedies } from '../../proto/remedy.ts';
+import { remedies, step } from '../../proto/remedy.ts';
 import { root } from '../support/built.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip } from '../support/privileges.ts';
@@ -32,7 +31,7 @@ const TEXTS = `[...document.querySelectorAll('.fault')].map((fault) => {
 })`;
 
 const isKind = (value: unknown): value is FaultKind =>
-  value instanceof Object && 'code' in value && 'what' in value && 'hint' in value;
+  value instanceof Object && 'code' in value && 'what' in value && 'remedies' in value;
 
 /** The exported kinds. The few that a file keeps to itself are read from its text. */
 async function listKinds(folders = ['cli', 'daemon', 'proto']): Promise<FaultKind[]> {
@@ -40,16 +39,20 @@ async function listKinds(folders = ['cli', 'daemon', 'proto']): Promise<FaultKin
   const files = execFileSync('grep', [...search, ...folders], { cwd: root });
   const kinds = new Map<string, FaultKind>();
   for (const path of String(files).trim().split('\n')) {
-    const written = /code: '(QD-\d+)',[\s\S]*?what:[^'"`]+.(.*)[\s\S]*?hint:\s*(.*)\s*(.*)/g;
+    const written =
+      /code: '(QD-\d+)',[\s\S]*?what:[^'"`]+.(.*)[\s\S]*?(?:remedies|hint):([^\]]*)\]?(,\s*isAboutOptions)?/g;
     const text = readFileSync(join(root, path), 'utf8');
-    for (const [, code = '', what = '', hint = '', more = ''] of text.matchAll(written))
+    for (const [, code = '', what = '', list = '', isAboutOptions] of text.matchAll(written)) {
+      const steps = [...list.matchAll(/step\(\s*(.*)/g)].map(([, advice = '']) => step(advice));
+      const others = list.includes('remedies.') ? [remedies.retry] : [];
       kinds.set(code, {
         code: code as FaultKind['code'],
         exit: 3,
         what,
-        hint,
-        remedies: more.includes('remedies:') ? [remedies.retry] : undefined,
+        remedies: [...steps, ...others],
+        ...(isAboutOptions && { isAboutOptions: true }),
       });
+    }
     const exported = Object.values<unknown>(await import(join(root, path)));
     for (const kind of exported.flatMap((value) => [value, ...Object.values(value ?? {})]))
       if (isKind(kind)) kinds.set(kind.code, kind);
@@ -66,7 +69,7 @@ function refuse(kind: (typeof defects)[keyof typeof defects]): FaultMessage {
   return expect.unreachable();
 }
 
-test('the errors of choose, quantize and import have remedies if their hint is for a terminal', async () => {
+test('the errors of choose, quantize and import have a remedy for the page', async () => {
   const within = (parent: string, names: string) =>
     names.split(' ').map((name) => `daemon/${parent}/${name}`);
   const kinds = await listKinds([
@@ -75,7 +78,7 @@ test('the errors of choose, quantize and import have remedies if their hint is f
     ...within('roles', 'inputs lora measure outputs proof queue runs shared windows'),
     ...within('adapters', 'hub native text'),
   ]);
-  const without = kinds.filter(({ hint, remedies }) => isForTerminal(hint) && !remedies);
+  const without = kinds.filter(({ remedies }) => remedies.every(({ kind }) => kind === 'terminal'));
   expect(without.map(({ code }) => code)).toEqual([]);
 });
 
@@ -89,8 +92,8 @@ describe.skipIf(requireOrSkip('errors in a browser', whyNoBrowser))('the page', 
     expect(documented?.filter((row) => !codes.includes(row.slice(2)))).toEqual([]);
     const faults = [
       ...kinds.map((kind) => new FaultError(kind).toMessage()),
-      // The place that finds a fault may give any cause and hint.
-      new FaultError(defects.overflow, { why: 'HF_TOKEN is set', hint: 'use --out' }).toMessage(),
+      // The place that finds a fault may give any hint.
+      new FaultError(defects.overflow, { hint: 'use --out' }).toMessage(),
       ...Object.values(defects).map(refuse),
     ];
     const since = new Date().toISOString();

@@ -2,21 +2,8 @@
 
 import { expect, test } from 'vitest';
 import { durationText } from '../../cli/format.ts';
-import { isForTerminal } from '../../cli/page/shared/sentences.ts';
 import { savingText } from '../../cli/page/wording.ts';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
-
-test.each([
-  ['add --overwrite to replace it', true],
-  ['set HF_TOKEN', true],
-  ['SOURCE mixes two releases', true],
-  ['wait for it to finish: quantd status', true],
-  ['run the same command again', true],
-  ['it has Model-Q4_K_M.gguf and a--b.gguf', false],
-  ['quantd cannot read it', false],
-])('knows whether "%s" is for a terminal', (text, expected) => {
-  expect(isForTerminal(text)).toBe(expected);
-});
 
 test('rounds times as far as an estimate is good', () => {
   expect([1, 42, 58, 610, 3100, 9000, 100_000].map(durationText)).toEqual([

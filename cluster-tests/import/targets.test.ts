@@ -137,7 +137,7 @@ describe('Ollama 0.30 to 0.33', () => {
   test('names a type that it cannot read', async () => {
     mock.reset({ createError: 'tensor size overflow' });
     await expect(add(await open(), plain, { types: ['F32', 'Q2_0'] })).rejects.toMatchObject({
-      detail: { hint: expect.stringContaining('the type Q2_0') },
+      detail: { remedies: [{ text: expect.stringContaining('the type Q2_0') }] },
     });
   });
 

@@ -321,7 +321,7 @@ test('the code refers to faults by kind, never by number', () => {
   expect(linesWith(program, /(?<!code: )'QD-\d|\/\^?QD-/)).toEqual([]);
 });
 
-test('every fault kind has its own code and a hint', () => {
+test('every fault kind has its own code and a remedy', () => {
   const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
   // A kind's fields are the rest of its line, or the lines that are indented at least as far as its code.
   const KIND = /^( +)code: '(QD-\d{4})',\n((?:\1.*\n)*)|\{ code: '(QD-\d{4})',(.*)/gm;
@@ -335,5 +335,7 @@ test('every fault kind has its own code and a hint', () => {
   expect(kinds).toHaveLength(linesWith(program, /['"`]QD-\d{4}['"`]/).length);
   const codes = kinds.map(({ code }) => code);
   expect(codes.filter((code, index) => codes.indexOf(code) < index)).toEqual([]);
-  expect(kinds.filter(({ fields }) => !/\bhint(,|:\s+(?!''|""|``)\S)/.test(fields))).toEqual([]);
+  expect(
+    kinds.filter(({ fields }) => !/\b(hint|remedies)(,|:\s+(?!''|""|``|\[\])\S)/.test(fields)),
+  ).toEqual([]);
 });

@@ -6,6 +6,7 @@
 
 import { describe, expect, test } from 'vitest';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
+import { FaultError } from '../../proto/fault.ts';
 import { type Described, type Edited, openPublished, type Stored } from './edited.ts';
 
 const shard = (number: number, count: number, stem = 'model'): string =>
@@ -184,6 +185,7 @@ describe('refuses an incomplete checkpoint and says how to get a complete one:',
     ],
   ])('%s', async (_, name, change, code, hint) => {
     const fault = await changed(name, change).catch((error: unknown) => error);
-    expect(fault).toMatchObject({ kind: { code, hint: expect.stringMatching(hint) } });
+    const message = fault instanceof FaultError && fault.toMessage();
+    expect(message).toMatchObject({ code, hint: expect.stringMatching(hint) });
   });
 });

@@ -72,7 +72,7 @@ test("a byte-level vocabulary of an unknown family needs the base model's tokeni
   const refused = (await ofUnknownFamily('LlamaTokenizer')).describe();
   await expect(refused).rejects.toMatchObject({
     kind: { code: 'QD-2408' },
-    detail: { hint: expect.stringContaining("base model's tokenizer.json") },
+    detail: { remedies: [{ text: expect.stringContaining("base model's tokenizer.json") }] },
   });
   const { keys, notices } = await (await ofUnknownFamily('GPT2Tokenizer')).describe();
   expect(keys.get('tokenizer.ggml.pre')).toBe('gpt-2');

@@ -184,7 +184,7 @@ test.each<[string, Json, string, RegExp]>([
       kind: { code: 'QD-2226' },
       detail: {
         why: expect.stringMatching(why),
-        hint: 'use the original model: org/Model-7B',
+        remedies: [{ text: 'use the original model: org/Model-7B' }],
       },
     });
   },

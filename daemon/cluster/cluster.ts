@@ -10,6 +10,7 @@
 import { isOlder } from '../../proto/build.ts';
 import { FaultError, type FaultMessage, reasonOf } from '../../proto/fault.ts';
 import type { Hello } from '../../proto/peer/peer-messages.ts';
+import { step } from '../../proto/remedy.ts';
 import type {
   Approved,
   Checkup,
@@ -378,7 +379,7 @@ export class Cluster implements LocalCluster {
   async #leave(end: boolean, free?: () => Promise<Left['freed']>): Promise<Left> {
     if (this.#membership.state === undefined) {
       const hint = 'there is nothing to leave: this machine has left already, or has never joined';
-      throw new FaultError(clusterFaults.nothingToResume, { hint });
+      throw new FaultError(clusterFaults.nothingToResume, { remedies: [step(hint)] });
     }
     const { isOwner } = this.#membership;
     const others = this.#membership.require().roster.members().length - 1;

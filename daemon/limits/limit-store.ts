@@ -8,6 +8,7 @@ import {
   LIMITS_FILE_VERSION,
   type LimitsFile,
 } from '../../proto/formats/limits-file.ts';
+import { inTerminal } from '../../proto/remedy.ts';
 import {
   CLUSTER_NAMES,
   type ClusterOptions,
@@ -27,7 +28,11 @@ const limitFaults = {
     areas: ['disk'],
     exit: exitCodes.environment,
     what: 'the stored limits of this machine cannot be read',
-    hint: 'delete this file in the data directory, and set them again: quantd limits --help',
+    remedies: [
+      inTerminal(
+        'delete this file in the data directory, and set them again: quantd limits --help',
+      ),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -8,7 +8,7 @@
 
 import { type DefectKind, defects } from '../defects.ts';
 import { type FaultDetail, FaultError } from '../fault.ts';
-import { type Remedy, step, toHint } from '../remedy.ts';
+import { type Remedy, toHint } from '../remedy.ts';
 import type { EventOf, NoticeKind } from './events.ts';
 
 export interface Detail {
@@ -76,7 +76,7 @@ export function admitNotices(
   const refused = notices.filter(isDefect).find(({ kind }) => !allowed.includes(kind.code));
   if (refused === undefined) return notices.map(noticeEvent);
   const { kind, detail: found } = refused;
-  const { hint, remedies = [step(hint)] } = new FaultError(kind, found).toMessage();
+  const { hint, remedies = [] } = new FaultError(kind, found).toMessage();
   const allow: Remedy = { kind: 'allow', code: kind.code };
   throw new FaultError(kind, {
     ...found,

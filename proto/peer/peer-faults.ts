@@ -2,6 +2,7 @@
 
 import { SAME_VERSION } from '../build.ts';
 import { exitCodes, inArea } from '../fault.ts';
+import { inTerminal } from '../remedy.ts';
 import type { Fault } from './peer-messages.ts';
 
 export const peerFaults = inArea('cluster', {
@@ -9,19 +10,19 @@ export const peerFaults = inArea('cluster', {
     code: 'QD-8101',
     exit: exitCodes.network,
     what: 'a peer sent a frame that is longer than the protocol allows',
-    hint: SAME_VERSION,
+    remedies: [inTerminal(SAME_VERSION)],
   },
   notDecodable: {
     code: 'QD-8102',
     exit: exitCodes.network,
     what: 'a peer sent an invalid message',
-    hint: SAME_VERSION,
+    remedies: [inTerminal(SAME_VERSION)],
   },
   fieldOutOfLimits: {
     code: 'QD-8103',
     exit: exitCodes.network,
     what: 'a peer sent a message with a field outside its limits',
-    hint: SAME_VERSION,
+    remedies: [inTerminal(SAME_VERSION)],
   },
 });
 

@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import { exitCodes, FaultError, type FaultKind } from '../fault.ts';
 import { nameOfAddress, parseHubName } from '../hub-name.ts';
+import { inTerminal, step } from '../remedy.ts';
 import { parseSize } from '../sizes.ts';
 import { type Hours, readHours } from './hours.ts';
 
@@ -11,7 +12,7 @@ export const optionFaults = {
     code: 'QD-1001',
     exit: exitCodes.usage,
     what: 'an option has an invalid value',
-    hint: 'quantd up --help lists the arguments',
+    remedies: [inTerminal('quantd up --help lists the arguments')],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -175,7 +176,10 @@ function parseGpu(text: string, flag: string): 'on' | 'off' | number {
     throw new FaultError(optionFaults.badArgument, { why, hint });
   }
   if (/^\d+$/.test(text)) return Number(text);
-  throw new FaultError(optionFaults.badArgument, { why, hint: 'nvidia-smi -L lists the cards' });
+  throw new FaultError(optionFaults.badArgument, {
+    why,
+    remedies: [step('nvidia-smi -L lists the cards')],
+  });
 }
 
 function parseHours(text: string, flag: string): Hours {
@@ -183,7 +187,7 @@ function parseHours(text: string, flag: string): Hours {
   if (hours !== undefined) return hours;
   throw new FaultError(optionFaults.badArgument, {
     why: `${flag} is not a range of hours, such as 22-7`,
-    hint: `weekdays come before their hours: ${flag} "mon-fri 22:30-7, sat-sun 0-24"`,
+    remedies: [step(`weekdays come before their hours: ${flag} "mon-fri 22:30-7, sat-sun 0-24"`)],
   });
 }
 

@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { placesIn } from '../../../proto/fault.ts';
 import { Icon } from './icon.tsx';
 import { listRemedies, Remedies, type Situation } from './remedies.tsx';
-import { capitalize, type Failure, isForTerminal } from './sentences.ts';
+import { capitalize, type Failure } from './sentences.ts';
 
 interface FaultProps extends Situation {
   readonly fault: Failure;
@@ -16,9 +16,9 @@ export function Fault({ fault, children, ...situation }: FaultProps) {
   const [why = '', supported] = fault.why?.split('; supported: ') ?? [];
   // A licence to accept is a step on the way, not a mistake.
   const isStep = listRemedies(fault).some(({ kind }) => kind === 'licence');
-  const cause = [placesIn(fault).join(', '), isForTerminal(why) ? '' : why].filter(Boolean);
+  const cause = [placesIn(fault).join(', '), why].filter(Boolean);
   // Only a run from a terminal can have options that conflict.
-  const what = /(^| )--[a-z]|SOURCE/.test(fault.what) ? 'its options cannot be used' : fault.what;
+  const what = fault.isAboutOptions ? 'its options cannot be used' : fault.what;
   return (
     <div class={isStep ? 'fault gentle' : 'fault'}>
       <Icon name="warning" />

@@ -7,7 +7,7 @@ import type { RunJob } from '../../../proto/reports/run-lines.ts';
 import { Copy } from './copy.tsx';
 import { allowDefect, changeForm, type Form, focusField } from './form-address.tsx';
 import { FreeSpace } from './free-space.tsx';
-import { capitalize, type Failure, isForTerminal, toSentence } from './sentences.ts';
+import { capitalize, type Failure, toSentence } from './sentences.ts';
 import { TokenField } from './token-field.tsx';
 
 export interface Situation {
@@ -23,11 +23,9 @@ export interface Situation {
 
 const DOCTOR: Remedy = { kind: 'command', purpose: 'to find the cause', line: 'quantd doctor' };
 
-/** A fault without remedies has its hint. If that is for a terminal, the exit code says what may help. */
-export function listRemedies({ remedies: own = [], hint, exit }: Failure): readonly Remedy[] {
-  const usable = own.filter((remedy) => remedy.kind !== 'step' || !isForTerminal(remedy.text));
-  if (usable.length > 0) return usable;
-  if (hint !== '' && !isForTerminal(hint)) return [{ kind: 'step', text: hint }];
+/** If all advice is for a terminal, the exit code says what may help. */
+export function listRemedies({ remedies: own = [], exit }: Failure): readonly Remedy[] {
+  if (own.length > 0) return own;
   if (exit === exitCodes.input || exit === exitCodes.usage) return [remedies.model];
   return exit === exitCodes.network ? [remedies.retry] : [remedies.retry, DOCTOR];
 }
@@ -116,6 +114,7 @@ function describeRemedy(remedy: Exclude<Remedy, { kind: 'licence' }>, isFirst: b
     case 'step':
       return remedy.text;
     case 'command':
+    case 'terminal':
       return '';
   }
 }

@@ -22,7 +22,7 @@ export interface Output {
 
 const POLL_MS = 2000;
 const NO_OUTPUT: Output = { lines: [], isOver: false };
-const NO_ANSWER: Failure = { what: 'quantd did not answer', hint: 'try again' };
+const NO_ANSWER: Failure = { what: 'quantd did not answer', remedies: [{ kind: 'retry' }] };
 
 export async function post<Value>(path: string, body?: object): Promise<Answer<Value>> {
   try {

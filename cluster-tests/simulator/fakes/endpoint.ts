@@ -36,7 +36,7 @@ const noSource = {
   code: 'QD-8999',
   exit: exitCodes.network,
   what: 'no simulated source has the block',
-  hint: 'none',
+  remedies: [],
 } as const satisfies FaultKind;
 
 type PullOptions = Parameters<Links['pull']>[3];

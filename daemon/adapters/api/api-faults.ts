@@ -2,7 +2,7 @@
 
 import type { Context } from 'hono';
 import { exitCodes, FaultError, type FaultKind, type FaultMessage } from '../../../proto/fault.ts';
-import { step } from '../../../proto/remedy.ts';
+import { inTerminal, step } from '../../../proto/remedy.ts';
 import { systemFault } from '../../../proto/system-faults.ts';
 
 export const apiFaults = {
@@ -10,82 +10,92 @@ export const apiFaults = {
     code: 'QD-7001',
     exit: exitCodes.usage,
     what: 'the daemon does not understand the request',
-    hint: 'the command and the daemon may be different versions: stop the daemon and try again',
-    remedies: [step('reload this page')],
+    remedies: [
+      inTerminal(
+        'the command and the daemon may be different versions: stop the daemon and try again',
+      ),
+      step('reload this page'),
+    ],
   },
   overLimit: {
     code: 'QD-7004',
     exit: exitCodes.usage,
     what: 'the request is too large',
-    hint: 'use fewer or shorter values',
+    remedies: [step('use fewer or shorter values')],
   },
   noSocket: {
     code: 'QD-7003',
     exit: exitCodes.environment,
     what: 'the data directory is on a drive that does not support sockets, which commands need to reach the daemon',
-    hint: 'choose one on a local disk: --data DIR, or QUANTD_DATA',
+    remedies: [inTerminal('choose one on a local disk: --data DIR, or QUANTD_DATA')],
   },
   noPagePort: {
     code: 'QD-7005',
     exit: exitCodes.environment,
     what: 'the dashboard cannot listen on this port',
-    hint: 'omit --port to use a free one',
+    remedies: [inTerminal('omit --port to use a free one')],
   },
   pageBusy: {
     code: 'QD-7006',
     exit: exitCodes.environment,
     what: 'the dashboard is running too many commands',
-    hint: 'wait for an import to finish, or close its other pages, and try again',
+    remedies: [step('wait for an import to finish, or close its other pages, and try again')],
   },
   unreadableFolder: {
     code: 'QD-7007',
     exit: exitCodes.input,
     what: 'this folder cannot be opened',
-    hint: 'check its permissions, or choose another',
+    remedies: [step('check its permissions, or choose another')],
   },
   noResult: {
     code: 'QD-7008',
     exit: exitCodes.usage,
     what: 'this run has no file to import',
-    hint: 'its file may have been moved or changed; choose one of those that the page offers',
+    remedies: [
+      step('its file may have been moved or changed; choose one of those that the page offers'),
+    ],
   },
   importCutOff: {
     code: 'QD-7011',
     exit: exitCodes.environment,
     what: 'the import was ended before it had finished',
-    hint: 'try again',
+    remedies: [step('try again')],
   },
   badFolder: {
     code: 'QD-7012',
     exit: exitCodes.usage,
     what: 'this is not the path of a folder',
-    hint: 'write the whole path, or choose the folder with the button beside the field',
+    remedies: [step('write the whole path, or choose the folder with the button beside the field')],
   },
   noHomeNetwork: {
     code: 'QD-7009',
     exit: exitCodes.environment,
     what: 'this machine is not connected to a home or office network',
-    hint: 'connect it to the same network as the other machine, and try again',
+    remedies: [step('connect it to the same network as the other machine, and try again')],
   },
   fixedPort: {
     code: 'QD-7010',
     exit: exitCodes.usage,
     what: 'the dashboard does not restart a daemon that quantd up, quantd join or a service has started',
-    hint: 'stop that daemon, and start it again with or without --lan',
+    remedies: [inTerminal('stop that daemon, and start it again with or without --lan')],
   },
   withoutCluster: {
     code: 'QD-8271',
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'this daemon serves one command and is not on a network',
-    hint: 'start one that is: quantd up --lan; or, if you use the dashboard: quantd dashboard --lan',
+    remedies: [
+      inTerminal(
+        'start one that is: quantd up --lan; or, if you use the dashboard: quantd dashboard --lan',
+      ),
+    ],
   },
   unexpected: {
     code: 'QD-7002',
     exit: exitCodes.failed,
     what: 'the daemon hit an unexpected error',
-    hint: 'this is a bug in quantd; report it with the file that quantd bugreport writes',
     remedies: [
+      inTerminal('this is a bug in quantd; report it with the file that quantd bugreport writes'),
       {
         kind: 'command',
         purpose: 'this is a bug in quantd; to report it',

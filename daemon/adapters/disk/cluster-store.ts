@@ -12,6 +12,7 @@ import { randomBytes } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, inArea, reasonOf } from '../../../proto/fault.ts';
+import { inTerminal } from '../../../proto/remedy.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { ClusterStore, Identity } from '../../ports/index.ts';
 import { rename, rm } from '../system/files.ts';
@@ -123,18 +124,24 @@ const clusterStoreFaults = inArea('cluster', {
     code: 'QD-8251',
     exit: exitCodes.environment,
     what: 'the key file of this machine is damaged',
-    hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
+    remedies: [
+      inTerminal('restore it from a copy, or move it away and join again: quantd join TOKEN'),
+    ],
   },
   cannotKeep: {
     code: 'QD-8252',
     exit: exitCodes.environment,
     what: 'the cluster state cannot be written to the data directory',
-    hint: 'free some space and check who owns the directory: quantd status shows its path',
+    remedies: [
+      inTerminal('free some space and check who owns the directory: quantd status shows its path'),
+    ],
   },
   notReadable: {
     code: 'QD-8253',
     exit: exitCodes.environment,
     what: 'the cluster state file cannot be read',
-    hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
+    remedies: [
+      inTerminal('restore it from a copy, or move it away and join again: quantd join TOKEN'),
+    ],
   },
 });

@@ -16,6 +16,7 @@ import { LOG_FOLDER, logNumbers } from '../../../proto/formats/log-entry.ts';
 import { RUNS_FOLDER } from '../../../proto/formats/run-record.ts';
 import { SPEEDS_FILE } from '../../../proto/formats/speeds.ts';
 import { UNDO_FOLDER } from '../../../proto/formats/undo-log.ts';
+import { inTerminal } from '../../../proto/remedy.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
@@ -81,25 +82,29 @@ const dataFaults = inArea('disk', {
     code: 'QD-6106',
     exit: exitCodes.environment,
     what: 'the data directory belongs to another user',
-    hint: OWN,
+    remedies: [inTerminal(OWN)],
   },
   cannotUse: {
     code: 'QD-6114',
     exit: exitCodes.environment,
     what: 'the data directory cannot be written to',
-    hint: OWN,
+    remedies: [inTerminal(OWN)],
   },
   notOurs: {
     code: 'QD-6115',
     exit: exitCodes.usage,
     what: 'the data directory has a file that quantd did not create, under a name that it needs',
-    hint: 'give quantd a folder of its own: --data DIR/quantd, or QUANTD_DATA',
+    remedies: [inTerminal('give quantd a folder of its own: --data DIR/quantd, or QUANTD_DATA')],
   },
   otherFormat: {
     code: 'QD-6107',
     exit: exitCodes.environment,
     what: 'a newer version of quantd has written the data directory',
-    hint: `upgrade this one with a newer install script, or in a checkout: ${UPGRADE}; or choose another: --data DIR`,
+    remedies: [
+      inTerminal(
+        `upgrade this one with a newer install script, or in a checkout: ${UPGRADE}; or choose another: --data DIR`,
+      ),
+    ],
   },
 });
 

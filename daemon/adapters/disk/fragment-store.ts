@@ -11,7 +11,7 @@
 import { mkdir, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
-import { remedies } from '../../../proto/remedy.ts';
+import { inTerminal, remedies } from '../../../proto/remedy.ts';
 import { SourceTouched } from '../../../proto/source-changed.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
@@ -28,8 +28,12 @@ const fragmentStoreFaults = {
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'the disk space that this machine offers to others is full',
-    hint: 'free some space, or offer more disk: quantd limits --disk 200GiB',
-    remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
+    remedies: [
+      inTerminal('free some space, or offer more disk: quantd limits --disk 200GiB'),
+      remedies.freeSpace,
+      remedies.clean,
+      remedies.retry,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

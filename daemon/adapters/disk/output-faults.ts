@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 import { codeOf, systemFault, systemFaults, systemMessage } from '../../../proto/system-faults.ts';
 
 export const diskFaults = inArea('disk', {
@@ -12,8 +12,10 @@ export const diskFaults = inArea('disk', {
     code: 'QD-6101',
     exit: exitCodes.environment,
     what: 'an output cannot be written',
-    hint: 'check that --out can be written to; the same command continues the run',
-    remedies: [remedies.folder],
+    remedies: [
+      inTerminal('check that --out can be written to; the same command continues the run'),
+      remedies.folder,
+    ],
   },
   diskFull: systemFaults.diskFull,
   locked: handledFaults.locked,
@@ -21,29 +23,41 @@ export const diskFaults = inArea('disk', {
     code: 'QD-6105',
     exit: exitCodes.environment,
     what: 'another process is writing to this directory',
-    hint: 'wait for it to finish, then run the same command again',
-    remedies: [step('wait a while'), remedies.retry],
+    remedies: [
+      inTerminal('wait for it to finish, then run the same command again'),
+      step('wait a while'),
+      remedies.retry,
+    ],
   },
   inTheWay: {
     code: 'QD-6116',
     exit: exitCodes.usage,
     what: 'another program has written a file under the name of an output',
-    hint: 'move that file away; the same command continues the run',
-    remedies: [remedies.moveFile, remedies.retry],
+    remedies: [
+      inTerminal('move that file away; the same command continues the run'),
+      remedies.moveFile,
+      remedies.retry,
+    ],
   },
   deleted: {
     code: 'QD-6117',
     exit: exitCodes.environment,
     what: 'the unfinished output or its folder was deleted or moved during the run',
-    hint: 'run the same command again: it writes the file anew',
-    remedies: [remedies.retry, remedies.folder],
+    remedies: [
+      inTerminal('run the same command again: it writes the file anew'),
+      remedies.retry,
+      remedies.folder,
+    ],
   },
   endsEarly: {
     code: 'QD-6104',
     exit: exitCodes.mismatch,
     what: 'an output file was truncated',
-    hint: 'another program changed it: rebuild it with --overwrite',
-    remedies: [step('delete that file'), remedies.retry],
+    remedies: [
+      inTerminal('another program changed it: rebuild it with --overwrite'),
+      step('delete that file'),
+      remedies.retry,
+    ],
   },
 });
 

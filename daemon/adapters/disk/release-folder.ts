@@ -11,6 +11,7 @@ import { type BigIntStats, constants, type Dirent } from 'node:fs';
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { inTerminal, step } from '../../../proto/remedy.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import { system } from '../system/system.ts';
@@ -152,43 +153,43 @@ export const folderFaults = {
     code: 'QD-6550',
     exit: input,
     what: 'the path to verify is neither a folder nor a file',
-    hint: whichPath,
+    remedies: [step(whichPath)],
   },
   tooMany: {
     code: 'QD-6551',
     exit: input,
     what: 'the folder has too many files to be a release',
-    hint: whichPath,
+    remedies: [step(whichPath)],
   },
   missing: {
     code: 'QD-6552',
     exit: mismatch,
     what: 'a file of the release is missing',
-    hint: again,
+    remedies: [step(again)],
   },
   outside: {
     code: 'QD-6553',
     exit: mismatch,
     what: 'an entry of the release is a link or a special file',
-    hint: 'put the file itself into the folder: cp --dereference',
+    remedies: [inTerminal('put the file itself into the folder: cp --dereference')],
   },
   unreadable: {
     code: 'QD-6554',
     exit: mismatch,
     what: 'a file of the release cannot be read',
-    hint: 'check its permissions and the disk',
+    remedies: [step('check its permissions and the disk')],
   },
   endsEarly: {
     code: 'QD-6555',
     exit: mismatch,
     what: 'a file of the release shrank while it was read',
-    hint: 'wait until no program writes to it, then verify it again',
+    remedies: [step('wait until no program writes to it, then verify it again')],
   },
   inTheWay: {
     code: 'QD-6556',
     exit: exitCodes.usage,
     what: 'the folder for the reproduced release already exists',
-    hint: 'choose another --out, or remove the folder',
+    remedies: [inTerminal('choose another --out, or remove the folder')],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -12,7 +12,7 @@
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
 import type { SourceOrigin } from '../../../proto/peer/peer-messages.ts';
-import { step } from '../../../proto/remedy.ts';
+import { inTerminal, step } from '../../../proto/remedy.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Bandwidth } from '../../ports/bandwidth.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -27,15 +27,19 @@ const hubOriginFaults = {
     code: 'QD-6803',
     exit: exitCodes.usage,
     what: 'the run uses a hub that this machine may not use',
-    hint: 'on that machine: quantd join --hub-url URL',
-    remedies: [step('use the same hub on both machines')],
+    remedies: [
+      inTerminal('on that machine: quantd join --hub-url URL'),
+      step('use the same hub on both machines'),
+    ],
   },
   otherFile: {
     code: 'QD-6804',
     exit: exitCodes.mismatch,
     what: 'the hub has a different file than the run expects',
-    hint: 'check --hub-url of both machines',
-    remedies: [step('use the same hub on both machines')],
+    remedies: [
+      inTerminal('check --hub-url of both machines'),
+      step('use the same hub on both machines'),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

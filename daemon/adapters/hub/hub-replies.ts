@@ -9,7 +9,7 @@
  */
 
 import { type FaultDetail, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
-import { type Remedy, remedies, step, toHint } from '../../../proto/remedy.ts';
+import { hintOf, type Remedy, remedies, step, toHint } from '../../../proto/remedy.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import { hubFaults } from './hub-faults.ts';
 
@@ -175,7 +175,7 @@ function adviseOn(kind: FaultKind, asked: Asked): Pick<FaultDetail, 'hint' | 're
     return { hint: toHint(steps) + unsent, remedies: steps };
   }
   const mayNeedToken = kind === hubFaults.repositoryMissing || kind === hubFaults.forbidden;
-  return mayNeedToken ? { hint: kind.hint + unsent } : {};
+  return mayNeedToken ? { hint: hintOf(kind) + unsent } : {};
 }
 
 function sentenceOf(message: string): string {

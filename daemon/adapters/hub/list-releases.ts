@@ -8,6 +8,7 @@ import { posix } from 'node:path';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import { LOCK_FILE } from '../../../proto/formats/lockfile.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { hubFaults } from './hub-faults.ts';
 import { transportOf } from './open-hub.ts';
@@ -27,7 +28,10 @@ export async function listReleases(
   const owner = PATTERN.exec(pattern)?.[1];
   if (owner === undefined) {
     const hint = "name the owner, and use * and ? only after it: 'org/*-GGUF'";
-    throw new FaultError(hubFaults.badName, { why: JSON.stringify(pattern), hint });
+    throw new FaultError(hubFaults.badName, {
+      why: JSON.stringify(pattern),
+      remedies: [step(hint)],
+    });
   }
   const transport = transportOf(pattern, access);
   const { listModels } = await import('@huggingface/hub');

@@ -7,6 +7,7 @@ import {
   joinNames,
   listModelFiles,
 } from '../../../proto/published-names.ts';
+import { step } from '../../../proto/remedy.ts';
 import { hubFaults } from './hub-faults.ts';
 
 /**
@@ -21,13 +22,15 @@ export function taggedFile(files: readonly string[], tag: string): string {
   if (first === undefined && pieces.length > 0) {
     throw new FaultError(hubFaults.fileMissing, {
       why: `the GGUF with the tag ${tag} is cut into pieces, which llama.cpp cannot load either: ${joinNames(pieces)}`,
-      hint: 'download the pieces, join them in this order with cat, and pass the result',
+      remedies: [
+        step('download the pieces, join them in this order with cat, and pass the result'),
+      ],
     });
   }
   const listed = first === undefined ? listModelFiles(files) : tagged;
   const count = first === undefined ? 'no GGUF has' : 'several GGUFs have';
   throw new FaultError(hubFaults.fileMissing, {
     why: `${count} the tag ${tag}${listed.length > 0 ? `; choose from ${joinNames(listed)}` : ''}`,
-    hint: 'specify the file: org/name/FILE.gguf',
+    remedies: [step('specify the file: org/name/FILE.gguf')],
   });
 }

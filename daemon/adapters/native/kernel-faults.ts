@@ -1,7 +1,7 @@
 /** Faults of the native kernels on this machine: QD-51xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 
 export const kernelFaults = {
   addonBroken: {
@@ -9,36 +9,47 @@ export const kernelFaults = {
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'the native kernels cannot be loaded',
-    hint: 'remove the file: the next command rebuilds them',
-    remedies: [step('delete that file, and start quantd again')],
+    remedies: [
+      inTerminal('remove the file: the next command rebuilds them'),
+      step('delete that file, and start quantd again'),
+    ],
   },
   isaUnavailable: {
     code: 'QD-5103',
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'the requested instruction set is not built, or this CPU lacks it',
-    hint: 'unset QUANTD_ISA, or set it to one that this CPU has: avx512, avx2, neon or scalar',
-    remedies: [remedies.options],
+    remedies: [
+      inTerminal(
+        'unset QUANTD_ISA, or set it to one that this CPU has: avx512, avx2, neon or scalar',
+      ),
+      remedies.options,
+    ],
   },
   selfTestFailed: {
     code: 'QD-5104',
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'a native kernel gives wrong bytes on this machine',
-    hint: 'try QUANTD_ISA=scalar; if that helps, please report the CPU and the compiler',
-    remedies: [remedies.report],
+    remedies: [
+      inTerminal('try QUANTD_ISA=scalar; if that helps, please report the CPU and the compiler'),
+      remedies.report,
+    ],
   },
   weightNotFinite: {
     code: 'QD-5105',
     exit: exitCodes.input,
     what: 'a weight is infinite, not a number, or far too large',
-    hint: 'download that file again, or report it to the author of the model',
+    remedies: [step('download that file again, or report it to the author of the model')],
   },
   weightUnreadable: {
     code: 'QD-5106',
     exit: exitCodes.input,
     what: 'the weights of a layer cannot be read',
-    hint: 'check that the file is complete and can be read, then run the command again',
-    remedies: [step('check that the file is complete and can be read'), remedies.retry],
+    remedies: [
+      inTerminal('check that the file is complete and can be read, then run the command again'),
+      step('check that the file is complete and can be read'),
+      remedies.retry,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;

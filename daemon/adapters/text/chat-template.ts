@@ -11,6 +11,7 @@ import { createContext, Script } from 'node:vm';
 import { Environment, type Interpreter, parse, tokenize } from '@huggingface/jinja';
 import { describeInvisible } from '../../../proto/encoding/invisible.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
 import { MissingBuiltin } from './jinja-builtins.ts';
 import { rewriteSyntax, type Token } from './jinja-syntax.ts';
@@ -141,7 +142,7 @@ function bounded<Result>(
     const why = said
       .slice(0, ERROR_CHARACTERS_MAX)
       .replace(/(?<=^Unexpected character: )\p{Cf}$/u, describeInvisible);
-    const hint = cause instanceof MissingBuiltin ? textFaults.badTemplate.hint : undefined;
+    const hint = cause instanceof MissingBuiltin ? hintOf(textFaults.badTemplate) : undefined;
     throw new FaultError(refusal, { why, ...(hint && { hint }) }, { cause });
   }
 }

@@ -8,6 +8,7 @@ import { parse, TomlError } from 'smol-toml';
 import { decodeText, encodingHint } from '../../../proto/encoding/decode-text.ts';
 import { describeInvisible, findInvisible } from '../../../proto/encoding/invisible.ts';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 
 // A recipe has four levels; the brackets of a hostile one must not fill the stack.
 const DEPTH_MAX = 16;
@@ -56,12 +57,12 @@ const tomlFaults = {
     code: 'QD-5401',
     exit: exitCodes.usage,
     what: 'a recipe is not UTF-8 or UTF-16 text',
-    hint: 'save it as UTF-8',
+    remedies: [step('save it as UTF-8')],
   },
   notToml: {
     code: 'QD-5402',
     exit: exitCodes.usage,
     what: 'a recipe cannot be read as TOML',
-    hint: 'correct this line; quantd recipe show Q4_K_M prints a valid recipe',
+    remedies: [step('correct this line; quantd recipe show Q4_K_M prints a valid recipe')],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import {
   type ChoiceReport,
   type ChosenType,
@@ -287,6 +288,6 @@ export function plansOf(
     if (!(cause instanceof FaultError) || cause.kind !== ggufModelFaults.alreadyQuantized)
       throw cause;
     const hint = "give the model's checkpoint, or its BF16, F16 or Q8_0 GGUF";
-    throw new FaultError(cause.kind, { ...cause.detail, hint }, { cause });
+    throw new FaultError(cause.kind, { ...cause.detail, remedies: [step(hint)] }, { cause });
   }
 }

@@ -2,7 +2,7 @@
 
 import { defects } from '../../../proto/defects.ts';
 import { type Defect, defect } from '../../../proto/events/notices.ts';
-import { step } from '../../../proto/remedy.ts';
+import { hintOf, step } from '../../../proto/remedy.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { classOf } from '../checkpoint/normalize/rewrite.ts';
 import { byKey } from '../gguf/split.ts';
@@ -41,7 +41,10 @@ export function findPurposeDefects(model: Model, checkpoint: Checkpoint, known: 
     const hint =
       'for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md; for a chat model, take "Reranker" out of its name and of base_model there';
     return [
-      defect(defects.guessedReranker, { why: sign.why, ...(sign.isContradicted && { hint }) }),
+      defect(defects.guessedReranker, {
+        why: sign.why,
+        ...(sign.isContradicted && { remedies: [step(hint)] }),
+      }),
     ];
   }
   if (checkpoint.modules?.some(({ type }) => type === 'LogitScore')) {
@@ -68,7 +71,7 @@ function findMissingPooling(model: Model, checkpoint: Checkpoint, known: Known):
   const evidence = model.isBidirectionalDecoder ? 'attention' : whyEmbedder(checkpoint, known);
   if (evidence === undefined) return [];
   const why = `its ${evidence} suggests an embedder, but ${missing}`;
-  const hint = `${defects.missingModules.hint}; if it generates text, give it another name with --name`;
-  const advice = evidence === 'name' && { hint, remedies: [step(defects.missingModules.hint)] };
+  const hint = `${hintOf(defects.missingModules)}; if it generates text, give it another name with --name`;
+  const advice = evidence === 'name' && { hint, remedies: [step(hintOf(defects.missingModules))] };
   return [defect(defects.missingModules, { why, ...advice })];
 }

@@ -5,7 +5,7 @@ import { adapterNotices, givenMatrixNotices } from './scaling-notices.ts';
 test('one notice about adapters names each scaled output once', () => {
   expect(adapterNotices([])).toEqual([]);
   expect(adapterNotices(['Q4_K_M_MIXR', 'Q4_K_M_MIXR', 'Q4_0_R'])).toEqual([
-    expect.stringMatching(/^LoRA .* do not fit Q4_K_M_MIXR, Q4_0_R, .*--refine/),
+    expect.stringMatching(/^LoRA .* do not fit Q4_K_M_MIXR, Q4_0_R, .*-MR/),
   ]);
 });
 

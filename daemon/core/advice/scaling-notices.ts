@@ -8,7 +8,7 @@ export function adapterNotices(scaled: readonly string[]): string[] {
   if (scaled.length === 0) return [];
   const names = [...new Set(scaled)].join(', ');
   return [
-    `LoRA adapters of the original model do not fit ${names}, so merge them first, or use --type with --refine instead of --best`,
+    `LoRA adapters of the original model do not fit ${names}, so merge them first, or make a type that ends in -MR`,
   ];
 }
 

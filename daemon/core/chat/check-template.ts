@@ -6,7 +6,8 @@
 
 import { defects } from '../../../proto/defects.ts';
 import { defect, type Notice } from '../../../proto/events/notices.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { templateOf } from '../calibration/vocabulary.ts';
 import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
 import { byKey } from '../gguf/split.ts';
@@ -89,9 +90,12 @@ function readNamedTexts(keys: readonly KeyValue[]): Record<string, string> {
 }
 
 /** These may contain a whole template, and then print the messages among other text. */
-function whyOtherKindOfFile(text: string): { why: string; hint: string } | undefined {
+function whyOtherKindOfFile(text: string): FaultDetail | undefined {
   if (/^\s*<(?:!doctype|html)\b/i.test(text))
-    return { why: 'it is a web page', hint: 'download the raw file, not the page that shows it' };
+    return {
+      why: 'it is a web page',
+      remedies: [step('download the raw file, not the page that shows it')],
+    };
   try {
     JSON.parse(text);
   } catch {
@@ -126,7 +130,7 @@ function checkPrompts(
   if (text.includes('\\n') && !text.includes('\n')) {
     const why = 'its prompts have a backslash and an n in place of each line break';
     const hint = 'it was probably copied from a JSON file: decode its escapes';
-    return [defect(defects.wrongPrompts, { key, why, hint })];
+    return [defect(defects.wrongPrompts, { key, why, remedies: [step(hint)] })];
   }
   return key === DEFAULT_KEY ? noteOrdinaryMarks(text, values) : [];
 }

@@ -8,6 +8,7 @@
 
 import { decodeText } from '../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import { checkpointFaults } from './faults.ts';
 import type { Json, JsonObject } from './json.ts';
 import { parseJson } from './json.ts';
@@ -63,7 +64,7 @@ export function parseJsonValue(file: string, bytes: Uint8Array): Json {
         reason === 'key-twice' ? checkpointFaults.duplicateKey : checkpointFaults.notJson;
       const before = Buffer.from(text).subarray(0, byte);
       const line = before.reduce((lines, each) => lines + Number(each === 0x0a), 1);
-      const hint = `fix the JSON at or just before line ${line}; if nobody has edited it, ${kind.hint}`;
+      const hint = `fix the JSON at or just before line ${line}; if nobody has edited it, ${hintOf(kind)}`;
       throw new FaultError(kind, { file, line, byte, why, hint });
     },
   });

@@ -10,6 +10,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { SourceTensor, UnusableTensor } from './checkpoint.ts';
 import { isJsonObject, parseTextFile } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
@@ -115,7 +116,7 @@ export function refusePytorchFolder(paths: readonly string[]): void {
   if (!isFolder || paths.some((path) => !path.includes('/') && isModelFile(path))) return;
   throw new FaultError(faults.noTensorFiles, {
     why: `${PYTORCH_SINGLE} is a folder`,
-    hint: 'rename that folder, and move its files up beside config.json',
+    remedies: [step('rename that folder, and move its files up beside config.json')],
   });
 }
 
@@ -130,7 +131,7 @@ export function refuseStrayFile(
   if (tensors.some(({ name }) => /layers?\./.test(name))) return;
   throw new FaultError(faults.severalWithoutIndex, {
     why: `${shown(first.file)} was read, but has no layers`,
-    hint: `move it out of the folder, so that ${pytorch} is read`,
+    remedies: [step(`move it out of the folder, so that ${pytorch} is read`)],
   });
 }
 

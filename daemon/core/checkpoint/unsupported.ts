@@ -7,6 +7,7 @@
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { Checkpoint, UnusableTensor } from './checkpoint.ts';
 import { isJsonObject } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
@@ -67,7 +68,7 @@ export function refuseQuantized(
   throw new FaultError(faults.quantized, {
     file: 'config.json',
     why: method,
-    ...(isNamed ? { hint: `use the original model: ${origin}` } : {}),
+    ...(isNamed ? { remedies: [step(`use the original model: ${origin}`)] } : {}),
   });
 }
 

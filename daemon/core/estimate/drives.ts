@@ -1,6 +1,7 @@
 /** Completes an estimate with what the run writes to each drive of this machine. */
 
 import type { EstimatedDrive, EstimateFault, RunEstimate } from '../../../proto/events/estimate.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import { countMissingBytes, missingSpace, type WrittenPart } from './disk-space.ts';
 import { estimateFaults, roundUp } from './fit.ts';
 
@@ -41,7 +42,8 @@ function findDataFault(parts: readonly WrittenPart[]): EstimateFault[] {
   const why = missingSpace(parts);
   const drive = parts[0]?.disk?.drive;
   if (why === undefined || drive === undefined) return [];
-  const { code, what, hint } = estimateFaults.dataDirectory;
+  const { code, what } = estimateFaults.dataDirectory;
+  const hint = hintOf(estimateFaults.dataDirectory);
   const bytes = roundUp(countMissingBytes(parts));
   return [{ code, what, why, hint, remedies: [{ kind: 'room', bytes, drive, isForData: true }] }];
 }

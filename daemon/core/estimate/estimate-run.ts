@@ -13,6 +13,7 @@ import type {
   RunEstimate,
 } from '../../../proto/events/estimate.ts';
 import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 import { limitTexts } from '../schedule/balance.ts';
 import { whyLinkBound } from '../schedule/homes.ts';
@@ -141,7 +142,8 @@ function toEstimateFault(
   request: EstimateRequest,
   { kind, why, remedies }: FitFault,
 ): EstimateFault {
-  const { code, what, hint } = kind;
+  const { code, what } = kind;
+  const hint = hintOf(kind);
   return { code, what, why, hint, remedies: remedies.map((remedy) => named(request, remedy)) };
 }
 

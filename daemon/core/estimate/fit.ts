@@ -9,7 +9,7 @@
 import type { Headroom } from '../../../proto/events/estimate.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { exitCodes } from '../../../proto/fault.ts';
-import { remedies } from '../../../proto/remedy.ts';
+import { inTerminal, remedies } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 import { LEASES_BEYOND_THREADS, type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
 import {
@@ -274,39 +274,57 @@ export const estimateFaults = {
     areas: ['disk'],
     exit: exitCodes.environment,
     what: 'not enough disk space for the outputs',
-    hint: 'free some space, choose an --out on another disk, or name fewer types in --type',
-    remedies: [remedies.freeSpace, remedies.folder],
+    remedies: [
+      inTerminal('free some space, choose an --out on another disk, or name fewer types in --type'),
+      remedies.freeSpace,
+      remedies.folder,
+    ],
   },
   dataDirectory: {
     code: 'QD-6405',
     areas: ['disk'],
     exit: exitCodes.environment,
     what: 'not enough disk space for the downloads and sums',
-    hint: 'free some space on that drive, or choose an --out on a drive that has space for them too',
-    remedies: [remedies.freeSpace, remedies.clean],
+    remedies: [
+      inTerminal(
+        'free some space on that drive, or choose an --out on a drive that has space for them too',
+      ),
+      remedies.freeSpace,
+      remedies.clean,
+    ],
   },
   source: {
     code: 'QD-6402',
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'the machines together offer too little disk for the source',
-    hint: 'offer more disk: quantd limits --disk 50GiB; or invite another machine: quantd invite',
-    remedies: [remedies.addMachine],
+    remedies: [
+      inTerminal(
+        'offer more disk: quantd limits --disk 50GiB; or invite another machine: quantd invite',
+      ),
+      remedies.addMachine,
+    ],
   },
   nobody: {
     code: 'QD-6403',
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'no machine has worker threads',
-    hint: 'invite one: quantd invite; or compute here too: quantd limits --threads 4',
-    remedies: [remedies.addMachine],
+    remedies: [
+      inTerminal('invite one: quantd invite; or compute here too: quantd limits --threads 4'),
+      remedies.addMachine,
+    ],
   },
   memory: {
     code: 'QD-6404',
     areas: ['machine', 'cluster'],
     exit: exitCodes.environment,
     what: 'a machine offers less memory than its part of the run needs',
-    hint: 'use the --ram that the plan names, with this command or with quantd up or join on that machine',
-    remedies: [remedies.addMachine],
+    remedies: [
+      inTerminal(
+        'use the --ram that the plan names, with this command or with quantd up or join on that machine',
+      ),
+      remedies.addMachine,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;

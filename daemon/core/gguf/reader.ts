@@ -11,6 +11,7 @@
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { assert } from '../../util/assert.ts';
 import type { BlockTypeName } from './block-types.ts';
 import { blockTypeById } from './block-types.ts';
@@ -298,7 +299,7 @@ function unknownTypeFault(id: number): FaultKind {
     return {
       ...ggufFaults.unknownBlockType,
       what: "a tensor has llama.cpp's block type PTQ1_0, which quantd cannot read",
-      hint: "use the model's checkpoint, or a GGUF of another type",
+      remedies: [step("use the model's checkpoint, or a GGUF of another type")],
     };
   }
   // ik_llama.cpp numbers its own types from 133, and those with interleaved rows from 202.
@@ -307,7 +308,7 @@ function unknownTypeFault(id: number): FaultKind {
   return {
     ...ggufFaults.unknownBlockType,
     what: 'a tensor has a block type of ik_llama.cpp, and only that program reads the file',
-    hint: 'use a GGUF that was made for llama.cpp',
+    remedies: [step('use a GGUF that was made for llama.cpp')],
   };
 }
 
@@ -379,5 +380,5 @@ function pieceFault(file: string, { kind }: FaultError): FaultError | undefined 
   const joined = name.replace(/(\.gguf)?$/, '.gguf');
   const pieces = `${shellWord(`${name}${mark}`)}*`;
   const hint = `join all pieces in their order: cat ${pieces} > ${shellWord(joined)}`;
-  return new FaultError(ggufFaults.cutPart, { file, hint });
+  return new FaultError(ggufFaults.cutPart, { file, remedies: [step(hint)] });
 }

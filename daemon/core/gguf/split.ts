@@ -5,7 +5,8 @@
  * is and how many tensors there are in all. Format: docs/internals/gguf.md.
  */
 
-import { FaultError } from '../../../proto/fault.ts';
+import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { ggufFaults } from './faults.ts';
 import type { KeyValue, MetadataValue } from './metadata.ts';
 
@@ -121,10 +122,7 @@ function checkComplete(
 }
 
 /** The others are found by the name of the given part. */
-function renamed(
-  { parts }: SplitPart,
-  seen: ReadonlyMap<number, string>,
-): { file?: string; hint?: string } {
+function renamed({ parts }: SplitPart, seen: ReadonlyMap<number, string>): FaultDetail {
   const [[part, file] = []] = seen;
   if (part === undefined || file === undefined || seen.size > 1) return {};
   const numberOf = (number: number): string => String(number).padStart(5, '0');
@@ -134,7 +132,7 @@ function renamed(
     .replace(/\.gguf$/i, '')
     .replace(/[-._ ]*(?:part)?[-._ ]*\d+(?:[-._ ]*of[-._ ]*\d+)?$/i, '');
   const hint = `parts are found by their names; rename this one to ${stem || 'model'}${ending}, and the others likewise`;
-  return { file, hint };
+  return { file, remedies: [step(hint)] };
 }
 
 /** The metadata by key. The keys are untrusted, so this is a Map, not a plain object. */

@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { SourceTensor } from '../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject } from '../checkpoint/config.ts';
 import type { Json, JsonObject } from '../checkpoint/json.ts';
@@ -147,7 +148,11 @@ function refuseVariants(values: JsonObject): void {
       file: ADAPTER_FILE,
       key: 'init_lora_weights',
       why: `${show(init)} may have changed the base model before training`,
-      hint: 'save it as plain LoRA (path_initial_model_for_weight_conversion of peft), or merge it with merge_and_unload and pass that folder',
+      remedies: [
+        step(
+          'save it as plain LoRA (path_initial_model_for_weight_conversion of peft), or merge it with merge_and_unload and pass that folder',
+        ),
+      ],
     });
   }
   for (const [key, value] of Object.entries(values)) {

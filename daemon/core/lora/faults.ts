@@ -1,7 +1,7 @@
 /** Faults of an adapter and its base model. */
 
 import { exitCodes, type FaultDetail, FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { remedies } from '../../../proto/remedy.ts';
+import { hintOf, inTerminal, remedies } from '../../../proto/remedy.ts';
 import type { UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 
@@ -13,29 +13,39 @@ export const loraFaults = {
     code: 'QD-2234',
     exit,
     what: 'the base model of the adapter cannot be used',
-    hint: 'name the unquantized checkpoint that it was trained on: --base ORG/NAME, or --base DIR',
-    remedies: [remedies.base],
+    remedies: [
+      inTerminal(
+        'name the unquantized checkpoint that it was trained on: --base ORG/NAME, or --base DIR',
+      ),
+      remedies.base,
+    ],
   },
   mismatch: {
     code: 'QD-2235',
     exit,
     what: 'the adapter does not fit its base model',
-    hint: 'name the model that it was trained on: --base ORG/NAME, or --base DIR',
-    remedies: [remedies.base],
+    remedies: [
+      inTerminal('name the model that it was trained on: --base ORG/NAME, or --base DIR'),
+      remedies.base,
+    ],
   },
   notApplied: {
     code: 'QD-2236',
     exit,
     what: 'the adapter changes a tensor that no output would contain',
-    hint: 'check that the base model is the one that it was trained on',
-    remedies: [remedies.base],
+    remedies: [
+      inTerminal('check that the base model is the one that it was trained on'),
+      remedies.base,
+    ],
   },
   needsMerge: {
     code: 'QD-2237',
     exit,
     what: 'llama.cpp cannot load this adapter as a file of its own',
-    hint: 'merge it instead: quantd convert ADAPTER --type BF16 --out FILE',
-    remedies: [remedies.options],
+    remedies: [
+      inTerminal('merge it instead: quantd convert ADAPTER --type BF16 --out FILE'),
+      remedies.options,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -70,7 +80,7 @@ export function missingTarget(tensor: Named, target: string): FaultError {
   }
   if (/lora|adapter|modules_to_save|\._/i.test(target))
     return unsupported(tensor, 'quantd does not know this form of name');
-  const hint = `${loraFaults.mismatch.hint}. If this is that model, ${loraFaults.unsupported.hint}`;
+  const hint = `${hintOf(loraFaults.mismatch)}. If this is that model, ${hintOf(loraFaults.unsupported)}`;
   const why = `the base model has no ${target}`;
   return new FaultError(loraFaults.mismatch, { file: tensor.file, tensor: tensor.name, why, hint });
 }

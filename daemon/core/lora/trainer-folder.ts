@@ -9,7 +9,7 @@ import { printable, shellWord } from '../../../proto/encoding/escape.ts';
 import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX, parseHubSource } from '../../../proto/hub-name.ts';
-import type { Remedy } from '../../../proto/remedy.ts';
+import { type Remedy, step } from '../../../proto/remedy.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { indexName, isModelFile } from '../checkpoint/shard-index.ts';
 import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
@@ -75,7 +75,7 @@ export class TrainerFolder {
         ...this.#findBelow(hasAdapter),
       ]) ?? {
         why: `${usual[0]} is missing`,
-        hint: `pass the folder that has ${ADAPTER_FILE} and ${usual[0]}`,
+        remedies: [step(`pass the folder that has ${ADAPTER_FILE} and ${usual[0]}`)],
       },
     );
   }

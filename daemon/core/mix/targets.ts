@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import {
   type GpuMemory,
   isMemoryLimit,
@@ -177,7 +178,7 @@ function tooLittleMemory(need: string, limit: MemoryLimit, mixing: Mixing): Faul
   if ('fitsBytes' in limit) {
     const why = `${need} memory than the ${sizeText(limit.fitsBytes)} that you gave`;
     const hasExperts = model.tensors.some(({ name }) => isOfExperts(name));
-    const hint = `${mixFaults.tooSmall.hint}; ${VRAM_HINT}`;
+    const hint = `${hintOf(mixFaults.tooSmall)}; ${VRAM_HINT}`;
     return new FaultError(mixFaults.tooSmall, { why, ...(hasExperts && { hint }) });
   }
   const { offload } = placeFile(model, [...ordinaryOf('Q4_K_M', mixing).types], limit);

@@ -6,7 +6,7 @@
  */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 
 // quantd quantizes GGUFs of any family.
 const convertElsewhere =
@@ -19,79 +19,100 @@ export const modelFaults = {
     code: 'QD-2301',
     exit: exitCodes.input,
     what: 'this version does not support this model architecture',
-    hint: convertElsewhere,
-    remedies: [remedies.convertElsewhere],
+    remedies: [inTerminal(convertElsewhere), remedies.convertElsewhere],
   },
   missingTensor: {
     code: 'QD-2302',
     exit: exitCodes.input,
     what: 'the model lacks a tensor that config.json asks for',
-    hint: downloadAgain,
+    remedies: [step(downloadAgain)],
   },
   unknownTensor: {
     code: 'QD-2303',
     exit: exitCodes.input,
     what: 'the model has tensors that do not belong to its architecture',
-    hint: `if the model needs them, ${convertElsewhere}`,
-    remedies: [remedies.convertElsewhere],
+    remedies: [
+      inTerminal(`if the model needs them, ${convertElsewhere}`),
+      remedies.convertElsewhere,
+    ],
   },
   tensorShape: {
     code: 'QD-2304',
     exit: exitCodes.input,
     what: "a tensor's shape does not match config.json",
-    hint: 'config.json and the weights must come from the same checkpoint',
+    remedies: [step('config.json and the weights must come from the same checkpoint')],
   },
   repeatedTensor: {
     code: 'QD-2305',
     exit: exitCodes.input,
     what: 'the model has the same tensor under two names',
-    hint: downloadAgain,
+    remedies: [step(downloadAgain)],
   },
   mixedDtypes: {
     code: 'QD-2306',
     exit: exitCodes.input,
     what: 'the experts of one tensor are stored in different element types',
-    hint: 'save the checkpoint again in one element type',
+    remedies: [step('save the checkpoint again in one element type')],
   },
   badDescription: {
     code: 'QD-2308',
     exit: exitCodes.network,
     what: 'another machine sent an invalid description of a model',
-    hint: 'run the same version of quantd on all machines; check with quantd peers',
-    remedies: [step('install the same version of quantd on all machines')],
+    remedies: [
+      inTerminal('run the same version of quantd on all machines; check with quantd peers'),
+      step('install the same version of quantd on all machines'),
+    ],
   },
   metadataKey: {
     code: 'QD-2309',
     exit: exitCodes.input,
     what: '--metadata has a key or a kind of value that is not one of `general.*`',
-    hint: 'docs/internals/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
-    remedies: [remedies.options],
+    remedies: [
+      inTerminal(
+        'docs/internals/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
+      ),
+      remedies.options,
+    ],
+    isAboutOptions: true,
   },
   noEncoders: {
     code: 'QD-2310',
     exit: exitCodes.input,
     what: 'cannot create this mmproj file',
-    hint: "leave it out with --mmproj none, or make it with llama.cpp's convert_hf_to_gguf.py --mmproj",
-    remedies: [remedies.convertElsewhere],
+    remedies: [
+      inTerminal(
+        "leave it out with --mmproj none, or make it with llama.cpp's convert_hf_to_gguf.py --mmproj",
+      ),
+      remedies.convertElsewhere,
+    ],
   },
   headAlone: {
     code: 'QD-2311',
     exit: exitCodes.input,
     what: 'an MTP head cannot run without its model, so it cannot be calibrated or scored',
-    hint: 'quantize it without --calibration, or give it to the release of its model: --mtp HEAD',
-    remedies: [remedies.quickFile],
+    remedies: [
+      inTerminal(
+        'quantize it without --calibration, or give it to the release of its model: --mtp HEAD',
+      ),
+      remedies.quickFile,
+    ],
   },
   otherHead: {
     code: 'QD-2312',
     exit: exitCodes.input,
     what: '--mtp is not an MTP head of this model',
-    hint: 'the head of google/NAME is google/NAME-assistant',
+    remedies: [step('the head of google/NAME is google/NAME-assistant')],
+    isAboutOptions: true,
   },
   unsupportedConfig: {
     code: 'QD-2307',
     exit: exitCodes.input,
     what: 'the model uses a feature that a GGUF of this architecture cannot express',
-    hint: 'llama.cpp cannot run this model: use transformers or sentence-transformers. Changing the setting, or using a converter that ignores it, gives wrong results',
+    remedies: [
+      step(
+        'llama.cpp cannot run this model: use transformers or sentence-transformers. Changing the setting, or using a converter that ignores it, gives wrong results',
+      ),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -99,8 +120,10 @@ export const modelFaults = {
 export const unimplementedConfig: FaultKind = {
   ...modelFaults.unsupportedConfig,
   what: 'the model uses a feature that this version does not convert',
-  hint: `if llama.cpp supports it, ${convertElsewhere}`,
-  remedies: [remedies.convertElsewhere],
+  remedies: [
+    inTerminal(`if llama.cpp supports it, ${convertElsewhere}`),
+    remedies.convertElsewhere,
+  ],
 };
 
 export const tokenizerFaults = {
@@ -108,56 +131,59 @@ export const tokenizerFaults = {
     code: 'QD-2401',
     exit: exitCodes.input,
     what: 'tokenizer.json is not of the kind this model family uses',
-    hint: 'config.json and the tokenizer must come from the same checkpoint',
+    remedies: [step('config.json and the tokenizer must come from the same checkpoint')],
   },
   tokenIds: {
     code: 'QD-2402',
     exit: exitCodes.input,
     what: 'the token ids are not 0, 1, 2, … without gaps and repeats',
-    hint: downloadAgain,
+    remedies: [step(downloadAgain)],
   },
   vocabularySize: {
     code: 'QD-2403',
     exit: exitCodes.input,
     what: 'the tokenizer has more tokens than the model has embedding rows',
-    hint: 'config.json and the tokenizer must come from the same checkpoint',
+    remedies: [step('config.json and the tokenizer must come from the same checkpoint')],
   },
   mergeParts: {
     code: 'QD-2404',
     exit: exitCodes.input,
     what: 'a merge of tokenizer.json is not a pair of tokens that make a token',
-    hint: downloadAgain,
+    remedies: [step(downloadAgain)],
   },
   specialToken: {
     code: 'QD-2405',
     exit: exitCodes.input,
     what: 'a special token is missing or not one of the tokens',
-    hint: 'name it in tokenizer_config.json, or give its id in config.json',
+    remedies: [step('name it in tokenizer_config.json, or give its id in config.json')],
   },
   tokenizerSize: {
     code: 'QD-2406',
     exit: exitCodes.input,
     what: 'the tokenizer is too large',
-    hint: downloadAgain,
+    remedies: [step(downloadAgain)],
   },
   byteTokens: {
     code: 'QD-2407',
     exit: exitCodes.input,
     what: 'the tokenizer lacks a token for one of the 256 bytes',
-    hint: downloadAgain,
+    remedies: [step(downloadAgain)],
   },
   preTokenizer: {
     code: 'QD-2408',
     exit: exitCodes.input,
     what: 'tokenizer.json uses a pre-tokenizer that this version does not know',
-    hint: "if you know llama.cpp's name for the rule: --override-kv tokenizer.ggml.pre=str:NAME; otherwise convert it with llama.cpp's convert_hf_to_gguf.py and give that GGUF as SOURCE",
-    remedies: [remedies.convertElsewhere],
+    remedies: [
+      inTerminal(
+        "if you know llama.cpp's name for the rule: --override-kv tokenizer.ggml.pre=str:NAME; otherwise convert it with llama.cpp's convert_hf_to_gguf.py and give that GGUF as SOURCE",
+      ),
+      remedies.convertElsewhere,
+    ],
   },
   sentencePiece: {
     code: 'QD-2409',
     exit: exitCodes.input,
     what: 'the SentencePiece vocabulary is one that llama.cpp cannot use: it has no merges (unigram)',
-    hint: convertElsewhere,
-    remedies: [remedies.convertElsewhere],
+    remedies: [inTerminal(convertElsewhere), remedies.convertElsewhere],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -10,6 +10,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { assert } from '../../util/assert.ts';
 import type { Checkpoint, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
@@ -331,7 +332,7 @@ function showingLeftovers<Taken>(
     const why = `${error.detail.why}; unknown tensors are left over: ${someNames(left)}`;
     const hint =
       'the program that saved it may use other names: save the model with transformers (save_pretrained)';
-    throw new FaultError(error.kind, { ...error.detail, why, hint });
+    throw new FaultError(error.kind, { ...error.detail, why, remedies: [step(hint)] });
   }
 }
 

@@ -8,6 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { categoryOf, isOfExperts, layerOf, type RecipeTensor } from '../models/categories.ts';
 import { recipeFaults } from './faults.ts';
@@ -27,7 +28,7 @@ export function expertRule(
   const layers = tensors.flatMap(({ name }) => (isOfExperts(name) ? (layerOf(name) ?? []) : []));
   if (layers.length === 0) {
     const hint = `use ${mix.replace(/_MOE$/, '')}`;
-    throw new FaultError(recipeFaults.noExperts, { why: mix, hint });
+    throw new FaultError(recipeFaults.noExperts, { why: mix, remedies: [step(hint)] });
   }
   const finer = layers.reduce((least, layer) => Math.min(least, layer));
   return (name) => {

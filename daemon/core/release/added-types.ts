@@ -8,6 +8,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { recipeFile } from '../../../proto/formats/recipe-file.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { mmprojFile } from '../plan/mmproj.ts';
@@ -81,7 +82,7 @@ export function withKept(
   );
   throw new FaultError(makeFaults.otherOptions, {
     why: `${option} differs from what was used for ${kept.join(', ')}`,
-    hint: `quantd update ${shellWord(outDir)} --add TYPE remembers the options; or ${makeFaults.otherOptions.hint}: ${command}`,
+    hint: `quantd update ${shellWord(outDir)} --add TYPE remembers the options; or ${hintOf(makeFaults.otherOptions)}: ${command}`,
   });
 }
 

@@ -7,6 +7,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { layerOf } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import {
@@ -160,7 +161,11 @@ export function judgeTeacher(
       why:
         `${mismatches.length} of ${comparisons.length} sampled matrices do not match: ${tensor.name} differs by ` +
         `${percentText(distance)}, but ${sourceType(tensor)} explains only about ${percentText(roundingError(tensor))}`,
-      hint: 'pass the exact model that the file was quantized from: for a fine-tune, its adapter or merged checkpoint rather than its base',
+      remedies: [
+        step(
+          'pass the exact model that the file was quantized from: for a fine-tune, its adapter or merged checkpoint rather than its base',
+        ),
+      ],
     });
   }
   const advice = 'make sure that SOURCE is the exact model that the file was quantized from';

@@ -1,6 +1,7 @@
 /** The ways in which a card that may have miscomputed ends a run or an attempt. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { inTerminal } from '../../../proto/remedy.ts';
 
 export const gpuFaults = {
   signedBefore: {
@@ -8,7 +9,11 @@ export const gpuFaults = {
     areas: ['machine'],
     exit: exitCodes.mismatch,
     what: 'a graphics card has miscomputed after it had worked on a release that is already signed, and perhaps uploaded',
-    hint: 'check the folder with quantd reproduce; if it is the same, run this command again to continue, otherwise add --overwrite',
+    remedies: [
+      inTerminal(
+        'check the folder with quantd reproduce; if it is the same, run this command again to continue, otherwise add --overwrite',
+      ),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -6,6 +6,7 @@
 
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { inTerminal } from '../../../proto/remedy.ts';
 import {
   type Comparison,
   type GuestActivity,
@@ -27,7 +28,11 @@ const ledgerFaults = {
     code: 'QD-8501',
     exit: exitCodes.environment,
     what: 'the guest ledger cannot be read',
-    hint: 'restore it from a backup, or move it aside and rebuild unfinished outputs with --overwrite',
+    remedies: [
+      inTerminal(
+        'restore it from a backup, or move it aside and rebuild unfinished outputs with --overwrite',
+      ),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -9,7 +9,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Notice } from '../../../proto/events/notices.ts';
 import { detail, isDefect } from '../../../proto/events/notices.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { type Remedy, remedies, step } from '../../../proto/remedy.ts';
+import { hintOf, type Remedy, remedies, step } from '../../../proto/remedy.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
 import { checkHeader } from '../../core/advice/check-header.ts';
@@ -265,7 +265,7 @@ function withConversionHint(
     error.kind === unimplementedConfig && error.detail.key === 'q_lora_rank';
   if (error.kind !== modelFaults.unknownArchitecture && !hasOneQueryMatrix) return error;
   if (merged) {
-    const { hint } = loraFaults.unsupported;
+    const hint = hintOf(loraFaults.unsupported);
     return new FaultError(error.kind, { ...error.detail, hint, remedies: [remedies.model] });
   }
   const model = remote?.repository ?? source.replace(/\/[^/]+\.(?:safetensors|bin)$/, '');
@@ -312,7 +312,7 @@ async function describeFile(
     throw new FaultError(ggufModelFaults.noModel, {
       file: named,
       why: 'it is a LoRA adapter in GGUF form (general.type is adapter)',
-      hint: 'pass the folder from which it was made, which has adapter_config.json',
+      remedies: [step('pass the folder from which it was made, which has adapter_config.json')],
     });
   }
   const templated = withChatTemplate(describeGguf(parts), givenTemplate(request));

@@ -10,6 +10,7 @@ import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { CalibrationFile, Report } from '../../../proto/events/events.ts';
 import { detail, type Notice, noticeEvent } from '../../../proto/events/notices.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { inTerminal } from '../../../proto/remedy.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import {
   type Calibration,
@@ -425,7 +426,7 @@ function faultsFor(given: string): { readonly fileMissing: FaultKind } {
   const [, name] = address.exec(given) ?? /^(\w[\w.-]*\/[\w.-]+)$/.exec(given) ?? [];
   if (name === undefined || /\.(txt|md|jsonl?|csv|tsv|parquet|raw)$/i.test(name)) return faults;
   const hint = `check the path. quantd does not download data sets; to get this one, run: hf download --repo-type dataset ${name} --local-dir DIR`;
-  return { fileMissing: { ...faults.fileMissing, hint } };
+  return { fileMissing: { ...faults.fileMissing, remedies: [inTerminal(hint)] } };
 }
 
 /** Adds the file's name to any error from `work`. */

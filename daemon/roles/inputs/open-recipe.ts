@@ -65,7 +65,7 @@ function firstFault(recipe: NamedRecipe, reading: RecipeReading): Recipe {
   if (reading.recipe !== undefined) return reading.recipe;
   const [first, ...others] = reading.faults;
   if (first === undefined || others.length === 0 || 'plain' in recipe) throw first;
-  const hint = `${first.detail.hint ?? first.kind.hint}; ${others.length} more: quantd recipe check ${shellWord(recipe.given)}`;
+  const hint = `${first.toMessage().hint}; ${others.length} more: quantd recipe check ${shellWord(recipe.given)}`;
   throw new FaultError(first.kind, { ...first.detail, hint }, { cause: first });
 }
 

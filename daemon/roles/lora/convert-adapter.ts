@@ -9,6 +9,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { admitNotices, defect, type Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { ConvertRequest } from '../../../proto/requests/requests.ts';
 import type { SourceTensor } from '../../core/checkpoint/checkpoint.ts';
 import { isSourceDtype, type SourceDtype } from '../../core/checkpoint/checkpoint.ts';
@@ -168,7 +169,7 @@ async function selectTrained(
   throw new FaultError(loraFaults.unsupported, {
     file: merged.weightsFile,
     why,
-    hint: 'save the adapter again',
+    remedies: [step('save the adapter again')],
   });
 }
 

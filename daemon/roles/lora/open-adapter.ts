@@ -8,6 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { step } from '../../../proto/remedy.ts';
 import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { AdapterConfig } from '../../core/lora/adapter-config.ts';
@@ -118,7 +119,11 @@ async function readWeights(adapter: Source, file: string, signal: AbortSignal) {
   const tensors = parseTensorHeader(file, bytes, header);
   if (tensors.length > 0) return tensors;
   const why = 'it has no tensors';
-  throw new FaultError(loraFaults.unsupported, { file, why, hint: 'save the adapter again' });
+  throw new FaultError(loraFaults.unsupported, {
+    file,
+    why,
+    remedies: [step('save the adapter again')],
+  });
 }
 
 /** verl has written `lora_alpha` 0 into trained adapters. */
@@ -128,5 +133,10 @@ function checkScale(tensors: readonly MergedTensor[], { format }: AdapterConfig)
   const key = format === 'mlx' ? 'lora_parameters.scale' : 'lora_alpha';
   const why = 'the scale of every module is 0, so the training is lost';
   const hint = `set ${key} in ${ADAPTER_FILE} to the value that was used in training`;
-  throw new FaultError(loraFaults.unsupported, { file: ADAPTER_FILE, key, why, hint });
+  throw new FaultError(loraFaults.unsupported, {
+    file: ADAPTER_FILE,
+    key,
+    why,
+    remedies: [step(hint)],
+  });
 }

@@ -1,7 +1,7 @@
 /** Faults of computing the importance matrix. */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 
 export const measureFaults = {
@@ -10,44 +10,61 @@ export const measureFaults = {
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'not enough memory to run one chunk through a layer',
-    hint: 'offer more memory with --ram, or use shorter chunks (--ctx 256)',
-    remedies: [remedies.addMachine],
+    remedies: [
+      inTerminal('offer more memory with --ram, or use shorter chunks (--ctx 256)'),
+      remedies.addMachine,
+    ],
   },
   weightsMissing: {
     code: 'QD-5302',
     areas: ['cluster'],
     exit: exitCodes.network,
     what: 'the weights of a layer could not be fetched',
-    hint: 'check quantd peers: the machine that reads SOURCE must stay connected',
-    remedies: [step('check the other machines'), remedies.retry],
+    remedies: [
+      inTerminal('check quantd peers: the machine that reads SOURCE must stay connected'),
+      step('check the other machines'),
+      remedies.retry,
+    ],
   },
   noStage: {
     code: 'QD-5303',
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'no machine has enough space for a layer of the model',
-    hint: 'offer more disk (quantd limits --disk 50GiB) or invite another machine: quantd invite',
-    remedies: [remedies.addMachine],
+    remedies: [
+      inTerminal(
+        'offer more disk (quantd limits --disk 50GiB) or invite another machine: quantd invite',
+      ),
+      remedies.addMachine,
+    ],
   },
   nothingLeft: {
     code: 'QD-5304',
     exit: exitCodes.input,
     what: 'every calibration chunk produces NaN or infinity',
-    hint: 'the model diverges on this text: use a different text, or check the checkpoint',
+    remedies: [
+      step('the model diverges on this text: use a different text, or check the checkpoint'),
+    ],
   },
   gguf: {
     code: 'QD-5305',
     exit: exitCodes.usage,
     what: 'an importance matrix cannot be computed from this GGUF',
-    hint: 'pass the original checkpoint, or a BF16, F16, F32 or Q8_0 GGUF of a supported family; or run llama-imatrix and pass its result with --imatrix FILE, which --best accepts too for an unsupported architecture',
-    remedies: [remedies.original],
+    remedies: [
+      inTerminal(
+        'pass the original checkpoint, or a BF16, F16, F32 or Q8_0 GGUF of a supported family; or run llama-imatrix and pass its result with --imatrix FILE, which --best accepts too for an unsupported architecture',
+      ),
+      remedies.original,
+    ],
   },
   keepsFailing: {
     code: 'QD-5306',
     exit: exitCodes.failed,
     what: 'a worker keeps sending corrupt data',
-    hint: 'remove it from the cluster (quantd revoke NAME) and test its memory',
-    remedies: [step('remove that machine, and test its memory')],
+    remedies: [
+      inTerminal('remove it from the cluster (quantd revoke NAME) and test its memory'),
+      step('remove that machine, and test its memory'),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

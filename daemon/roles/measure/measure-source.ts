@@ -5,7 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
@@ -81,8 +81,12 @@ export function measureRequestOf(
 const encoderOnly = {
   ...measureFaults.gguf,
   what: 'Q8_0 is the right choice for this embedder or reranker, which quantd does not calibrate',
-  hint: 'use --type Q8_0 without --best, --size, --fits, --refine and --calibration; it is small and nearly exact',
-  remedies: [step('make the quick file in Q8_0, which is small and nearly exact')],
+  remedies: [
+    inTerminal(
+      'use --type Q8_0 without --best, --size, --fits, --refine and --calibration; it is small and nearly exact',
+    ),
+    step('make the quick file in Q8_0, which is small and nearly exact'),
+  ],
 };
 
 const bidirectional = {
@@ -93,8 +97,12 @@ const bidirectional = {
 const unapplied = {
   ...measureFaults.gguf,
   what: 'quantd would compute this GGUF differently from llama.cpp, so it cannot calibrate or score it',
-  hint: 'leave out --calibration and --refine; for --best, --size, --fits and the types that need an imatrix, make one with llama-imatrix and pass it with --imatrix FILE',
-  remedies: [remedies.quickFile],
+  remedies: [
+    inTerminal(
+      'leave out --calibration and --refine; for --best, --size, --fits and the types that need an imatrix, make one with llama-imatrix and pass it with --imatrix FILE',
+    ),
+    remedies.quickFile,
+  ],
 };
 
 function checkKeys({ unappliedKey }: DescribedSource['whole']): void {
@@ -121,8 +129,12 @@ export function referenceOf({ measured, model }: DescribedSource): 'Q8_0' | unde
 const onlyEstimated = {
   ...measureFaults.gguf,
   what: 'quantd cannot run this model, so a mix of it needs an importance matrix',
-  hint: 'add --imatrix imatrix.gguf, and leave out --calibration and --refine; a fixed table then chooses the types. Make that file with: llama-imatrix -m SOURCE.gguf -f text.txt -o imatrix.gguf',
-  remedies: [remedies.quickFile],
+  remedies: [
+    inTerminal(
+      'add --imatrix imatrix.gguf, and leave out --calibration and --refine; a fixed table then chooses the types. Make that file with: llama-imatrix -m SOURCE.gguf -f text.txt -o imatrix.gguf',
+    ),
+    remedies.quickFile,
+  ],
 };
 
 /** Calibration, probes and refining run the model. @throws FaultError QD-5305, QD-5650 */
@@ -151,9 +163,10 @@ function checkImprovable({ sizes, imatrix }: QuantizeRequest, described: Describ
   const fault = {
     ...measureFaults.gguf,
     what: 'mixes and refining need a source that predicts tokens, with at least 8 bits per weight',
-    hint: 'pass the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0; or use --type without --best, --size, --fits and --refine',
   };
-  throw new FaultError(fault, { why: lossy ?? whyNotMeasured(whole) });
+  const hint =
+    'pass the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0; or use --type without --best, --size, --fits and --refine';
+  throw new FaultError(fault, { why: lossy ?? whyNotMeasured(whole), hint });
 }
 
 /** A matrix of the right size without measured values, for a plan. */

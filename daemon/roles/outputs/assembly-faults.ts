@@ -1,7 +1,7 @@
 /** Faults of outputs that other machines write. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 
 export const assemblyFaults = {
   noSpace: {
@@ -9,52 +9,81 @@ export const assemblyFaults = {
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'no machine has enough space for an output',
-    hint: 'free some space, or offer more disk on any machine: quantd limits --disk 200GiB',
-    remedies: [remedies.freeSpace, remedies.clean, remedies.retry],
+    remedies: [
+      inTerminal('free some space, or offer more disk on any machine: quantd limits --disk 200GiB'),
+      remedies.freeSpace,
+      remedies.clean,
+      remedies.retry,
+    ],
   },
   declined: {
     code: 'QD-6702',
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'a worker failed while writing an output',
-    hint: 'check its disk, then run the same command again to continue',
-    remedies: [step('check the other machines'), remedies.retry],
+    remedies: [
+      inTerminal('check its disk, then run the same command again to continue'),
+      step('check the other machines'),
+      remedies.retry,
+    ],
   },
   away: {
     code: 'QD-6703',
     areas: ['cluster'],
     exit: exitCodes.network,
     what: 'the machine that writes an output is offline',
-    hint: 'restart it (quantd join) and run the same command; otherwise its outputs are rebuilt',
-    remedies: [step('check the other machines'), remedies.retry],
+    remedies: [
+      inTerminal(
+        'restart it (quantd join) and run the same command; otherwise its outputs are rebuilt',
+      ),
+      step('check the other machines'),
+      remedies.retry,
+    ],
   },
   otherBytes: {
     code: 'QD-6704',
     exit: exitCodes.mismatch,
     what: 'a collected output does not match its checksums',
-    hint: 'the disk or memory of that machine is failing; run the same command again to collect it again',
-    remedies: [step('check the other machines'), remedies.retry],
+    remedies: [
+      inTerminal(
+        'the disk or memory of that machine is failing; run the same command again to collect it again',
+      ),
+      step('check the other machines'),
+      remedies.retry,
+    ],
   },
   underWay: {
     code: 'QD-6705',
     exit: exitCodes.usage,
     what: 'another run is writing the same outputs on other machines',
-    hint: 'wait for it to finish; quantd status shows what is running',
-    remedies: [step('wait a while'), remedies.retry],
+    remedies: [
+      inTerminal('wait for it to finish; quantd status shows what is running'),
+      step('wait a while'),
+      remedies.retry,
+    ],
   },
   remoteOutputOffline: {
     code: 'QD-6706',
     areas: ['cluster'],
     exit: exitCodes.network,
     what: 'an output that was left on another machine cannot be fetched',
-    hint: 'restart that machine (quantd join) and run the same command; quantd release without --leave fetches the outputs and rebuilds any that are missing',
-    remedies: [step('start quantd on that machine again'), remedies.retry],
+    remedies: [
+      inTerminal(
+        'restart that machine (quantd join) and run the same command; quantd release without --leave fetches the outputs and rebuilds any that are missing',
+      ),
+      step('start quantd on that machine again'),
+      remedies.retry,
+    ],
   },
   leftOther: {
     code: 'QD-6707',
     exit: exitCodes.mismatch,
     what: 'an output that was left on another machine does not match its checksums',
-    hint: 'the disk or memory of that machine is failing; rebuild the output with quantd release --overwrite',
-    remedies: [step('test the disk and the memory of that machine')],
+    remedies: [
+      inTerminal(
+        'the disk or memory of that machine is failing; rebuild the output with quantd release --overwrite',
+      ),
+      step('test the disk and the memory of that machine'),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -148,7 +148,7 @@ test('the run fails if a download for a worker fails too', async () => {
     code: 'QD-2507',
     exit: exitCodes.failed,
     what: 'down',
-    hint: 'wait',
+    remedies: [],
   });
   const { chains } = await chainsOf(async (offset) => {
     if (offset === LAYER.offset) throw fault;

@@ -14,7 +14,7 @@
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
-import { remedies } from '../../../proto/remedy.ts';
+import { inTerminal, remedies } from '../../../proto/remedy.ts';
 import { differsFromEarlier } from '../../../proto/source-changed.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
@@ -388,7 +388,11 @@ const originFaults = {
     code: 'QD-6801',
     exit: exitCodes.mismatch,
     what: 'a file that the machines downloaded does not match the repository; it was deleted',
-    hint: 'run the same command to download the file again; no output contains the bad data',
-    remedies: [remedies.retry],
+    remedies: [
+      inTerminal(
+        'run the same command to download the file again; no output contains the bad data',
+      ),
+      remedies.retry,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -7,6 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
 import { PUBLISHED_FILE, publishedRecord } from '../../../proto/formats/published-record.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { CARD_FILE, sectionDigest, splitCard } from '../../core/release/card/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
@@ -110,7 +111,7 @@ export function faultOfConflict(
   if (conflict.kind === 'files')
     return new FaultError(publishFaults.foreignFiles, { file, why: conflict.files.join(', ') });
   if (conflict.kind === 'release') {
-    const hint = updateFaults.published.hint.replace('ORG/NAME', file);
+    const hint = hintOf(updateFaults.published).replace('ORG/NAME', file);
     return new FaultError(updateFaults.published, { file, hint });
   }
   if (isPrivate === true) {

@@ -11,6 +11,7 @@ import type { CardFinding, PublishFile } from '../../../proto/events/publish-pla
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import type { LockFile } from '../../../proto/formats/lockfile.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import { CARD_FILE, splitCard } from '../../core/release/card/card-text.ts';
 import { withHint } from '../../core/release/card/lint-card.ts';
@@ -214,7 +215,7 @@ class Publication {
     if (conflict !== undefined) throw faultOfConflict(conflict, file, this.#hub?.state.isPrivate);
     const types = published && lock ? listDropped(published.lock, lock.lock) : [];
     if (types.length === 0 || overwrite || prune || settled) return types;
-    const hint = publishFaults.dropsTypes.hint.replace('ORG/NAME', file);
+    const hint = hintOf(publishFaults.dropsTypes).replace('ORG/NAME', file);
     throw new FaultError(publishFaults.dropsTypes, { file, why: types.join(', '), hint });
   }
 

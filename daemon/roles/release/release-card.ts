@@ -9,6 +9,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { CardFinding } from '../../../proto/events/publish-plan.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import { step } from '../../../proto/remedy.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { useOf } from '../../core/advice/model-use.ts';
@@ -93,7 +94,11 @@ export function refuseFaulty(file: string, findings: readonly CardFinding[]): vo
   if (faults.length === 0) return;
   const why = faults.map(({ key, text }) => (key === undefined ? text : `${key} ${text}`));
   const hint = `fix the YAML front matter of ${file}`;
-  throw new FaultError(publishFaults.badCard, { file, why: why.join('; '), hint });
+  throw new FaultError(publishFaults.badCard, {
+    file,
+    why: why.join('; '),
+    remedies: [step(hint)],
+  });
 }
 
 /** What the source and `--metadata` say of the model. */

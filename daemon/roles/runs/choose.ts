@@ -4,8 +4,8 @@
  *   headers of the source, read once ──▶ chooseType ──▶ a rough estimate of each command ──▶ ChoiceReport
  */
 
-import type { Notify } from '../../../proto/events/notices.ts';
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
+import type { Notify } from '../../../proto/events/notices.ts';
 import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
 import { remedies } from '../../../proto/remedy.ts';
 import type { ChoiceReport, ChosenType, CompleteChoice } from '../../../proto/reports/choice.ts';

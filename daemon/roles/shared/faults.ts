@@ -3,21 +3,23 @@
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { Fault } from '../../../proto/peer/peer-messages.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 
 export const numberFaults = {
   notFinite: {
     code: 'QD-5201',
     exit: exitCodes.input,
     what: 'the model contains a number that is not finite',
-    hint: 'it is damaged or was saved from a diverged training run; download it again',
+    remedies: [step('it is damaged or was saved from a diverged training run; download it again')],
   },
   scaleOverflow: {
     code: 'QD-5202',
     exit: exitCodes.input,
     what: 'a number is too large for the requested type',
-    hint: "give the tensor a wider type: --tensor-type 'PATTERN=BF16'",
-    remedies: [step('choose a larger size')],
+    remedies: [
+      inTerminal("give the tensor a wider type: --tensor-type 'PATTERN=BF16'"),
+      step('choose a larger size'),
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -27,22 +29,27 @@ export const runFaults = {
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'this machine computed different bytes for the same blocks',
-    hint: 'its memory is probably faulty: test it (memtest86+), then run the same command again on another machine',
-    remedies: [step('its memory is probably faulty; test it, for example with memtest86+')],
+    remedies: [
+      inTerminal(
+        'its memory is probably faulty: test it (memtest86+), then run the same command again on another machine',
+      ),
+      step('its memory is probably faulty; test it, for example with memtest86+'),
+    ],
   },
   modelName: {
     code: 'QD-1201',
     exit: exitCodes.usage,
     what: 'the model name cannot be part of a file name',
-    hint: 'use letters, digits, dots, dashes and underscores: --name My-Model',
-    remedies: [step('rename its folder, using only letters, digits, dots, dashes and underscores')],
+    remedies: [
+      inTerminal('use letters, digits, dots, dashes and underscores: --name My-Model'),
+      step('rename its folder, using only letters, digits, dots, dashes and underscores'),
+    ],
   },
   noFileNamed: {
     code: 'QD-2522',
     exit: exitCodes.usage,
     what: 'the argument names a repository or folder, but not a file in it',
-    hint: 'name one: quantd inspect org/name/model.gguf',
-    remedies: [remedies.options],
+    remedies: [inTerminal('name one: quantd inspect org/name/model.gguf'), remedies.options],
   },
   interrupted: handledFaults.interrupted,
 } as const satisfies Record<string, FaultKind>;
@@ -52,37 +59,53 @@ export const outputFaults = {
     code: 'QD-6001',
     exit: exitCodes.usage,
     what: 'the output directory contains a file from a different run',
-    hint: 'add --overwrite to replace the file, or choose another --out',
-    remedies: [remedies.moveFile, remedies.folder],
+    remedies: [
+      inTerminal('add --overwrite to replace the file, or choose another --out'),
+      remedies.moveFile,
+      remedies.folder,
+    ],
   },
   foreignFile: {
     code: 'QD-6002',
     exit: exitCodes.usage,
     what: 'a file that quantd did not create is in the way',
-    hint: 'choose another --out, or add --overwrite to replace the file',
-    remedies: [remedies.moveFile, remedies.folder],
+    remedies: [
+      inTerminal('choose another --out, or add --overwrite to replace the file'),
+      remedies.moveFile,
+      remedies.folder,
+    ],
   },
   notEnoughDisk: {
     code: 'QD-6003',
     areas: ['disk'],
     exit: exitCodes.environment,
     what: 'not enough disk space',
-    hint: 'free some space (quantd clean lists what earlier runs left behind), or choose an --out on another disk',
-    remedies: [remedies.freeSpace, remedies.folder],
+    remedies: [
+      inTerminal(
+        'free some space (quantd clean lists what earlier runs left behind), or choose an --out on another disk',
+      ),
+      remedies.freeSpace,
+      remedies.folder,
+    ],
   },
   changedSince: {
     code: 'QD-6005',
     exit: exitCodes.mismatch,
     what: 'a finished file was changed',
-    hint: 'another program changed it, or the disk is failing; rebuild it with --overwrite',
-    remedies: [step('delete that file'), remedies.retry],
+    remedies: [
+      inTerminal('another program changed it, or the disk is failing; rebuild it with --overwrite'),
+      step('delete that file'),
+      remedies.retry,
+    ],
   },
   keepsFailing: {
     code: 'QD-6004',
     exit: exitCodes.mismatch,
     what: 'the disk returned different data than was written',
-    hint: 'the disk or memory of this machine is failing; use another --out',
-    remedies: [remedies.folder],
+    remedies: [
+      inTerminal('the disk or memory of this machine is failing; use another --out'),
+      remedies.folder,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -92,8 +115,13 @@ const poolFaults = {
     areas: ['cluster'],
     exit: exitCodes.network,
     what: 'a worker failed',
-    hint: 'check the machines with quantd peers, then run the same command again to continue',
-    remedies: [step('check the other machines'), remedies.retry],
+    remedies: [
+      inTerminal(
+        'check the machines with quantd peers, then run the same command again to continue',
+      ),
+      step('check the other machines'),
+      remedies.retry,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;
 

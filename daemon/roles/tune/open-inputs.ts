@@ -2,6 +2,7 @@
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
@@ -87,7 +88,7 @@ export async function forecast(work: TuningWork, ports: TunePorts): Promise<void
 }
 
 async function readFile({ request, file: { name }, drain }: TuneRun, open: Source) {
-  const refuse = (why: string, hint: string = scoreFaults.unscorable.hint): FaultError =>
+  const refuse = (why: string, hint: string = hintOf(scoreFaults.unscorable)): FaultError =>
     new FaultError(scoreFaults.unscorable, { file: name, why, hint });
   if (open.named === undefined) {
     const hint = /\.gguf$/i.test(request.source) ? swapHint(request) : undefined;

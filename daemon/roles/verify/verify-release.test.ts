@@ -20,6 +20,7 @@ import {
   SIGNATURE_FILE,
 } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import { hintOf } from '../../../proto/remedy.ts';
 import { cryptography } from '../../adapters/disk/cryptography.ts';
 import { openFolderFiles } from '../../adapters/disk/folder-files.ts';
 import { compareSums, readSums } from '../../core/release/checksums.ts';
@@ -338,7 +339,7 @@ describe('a signed but malicious lockfile', () => {
     putLock(files, { lock, news: [] });
     files.set('attestations.ndjson', new TextEncoder().encode('{"else":1}\n'));
     expect(await verify(files)).toMatchObject({ code: 'QD-6508', faults: [] });
-    expect(releaseFaults.newerLock.hint).toContain(UPGRADE);
+    expect(hintOf(releaseFaults.newerLock)).toContain(UPGRADE);
   });
 
   test('is refused if truncated anywhere', async () => {

@@ -8,7 +8,7 @@
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { remedies, step } from '../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -62,8 +62,11 @@ export const blocksLost = {
   areas: ['disk', 'cluster'],
   exit: exitCodes.environment,
   what: 'some blocks were damaged or lost after their part of the source had been deleted',
-  hint: 'check the disks of the outputs; the same command downloads that part again',
-  remedies: [step('check the disks of the outputs'), remedies.retry],
+  remedies: [
+    inTerminal('check the disks of the outputs; the same command downloads that part again'),
+    step('check the disks of the outputs'),
+    remedies.retry,
+  ],
 } as const satisfies FaultKind;
 
 const POLL_MS = 100;

@@ -2,7 +2,7 @@
 
 import { exitCodes, type FaultKind } from '../../../../proto/fault.ts';
 import { handledFaults } from '../../../../proto/handled-faults.ts';
-import { remedies } from '../../../../proto/remedy.ts';
+import { inTerminal, remedies, step } from '../../../../proto/remedy.ts';
 import { sourceChanged } from '../../../../proto/source-changed.ts';
 
 export const sourceFaults = {
@@ -11,65 +11,81 @@ export const sourceFaults = {
     code: 'QD-6202',
     exit: exitCodes.input,
     what: 'the model is not a directory',
-    hint: 'specify the directory that contains config.json and the .safetensors files, or a GGUF',
+    remedies: [
+      step('specify the directory that contains config.json and the .safetensors files, or a GGUF'),
+    ],
   },
   notRegular: {
     code: 'QD-6204',
     exit: exitCodes.input,
     what: 'the model contains a pipe, a socket or a device',
-    hint: 'remove it: a checkpoint consists of files only',
+    remedies: [step('remove it: a checkpoint consists of files only')],
   },
   brokenLink: {
     code: 'QD-6205',
     exit: exitCodes.input,
     what: 'the model contains a broken symbolic link',
-    hint: 'the download is incomplete: resume it with hf download REPO',
-    remedies: [remedies.download],
+    remedies: [
+      inTerminal('the download is incomplete: resume it with hf download REPO'),
+      remedies.download,
+    ],
   },
   readFailed: {
     code: 'QD-6206',
     exit: exitCodes.input,
     what: 'the model cannot be read',
-    hint: 'check the permissions, and dmesg for disk errors',
+    remedies: [step('check the permissions, and dmesg for disk errors')],
   },
   fileShorter: {
     code: 'QD-6207',
     exit: exitCodes.input,
     what: 'a file of the model is shorter than it should be',
-    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
-    remedies: [remedies.download],
+    remedies: [
+      inTerminal('the download is incomplete: resume it with hf download REPO --local-dir SOURCE'),
+      remedies.download,
+    ],
   },
   sourceChanged,
   tooManyFiles: {
     code: 'QD-6209',
     exit: exitCodes.input,
     what: 'the folder has too many files to be a checkpoint',
-    hint: 'specify the directory of one model, not a parent directory',
+    remedies: [step('specify the directory of one model, not a parent directory')],
   },
   fileMissing: {
     code: 'QD-6210',
     exit: exitCodes.input,
     what: 'the model has no such file',
-    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
-    remedies: [remedies.download],
+    remedies: [
+      inTerminal('the download is incomplete: resume it with hf download REPO --local-dir SOURCE'),
+      remedies.download,
+    ],
   },
   notFile: {
     code: 'QD-6211',
     exit: exitCodes.input,
     what: 'this is not a file',
-    hint: 'specify the path of a file',
+    remedies: [step('specify the path of a file')],
   },
   unfinished: {
     code: 'QD-6212',
     exit: exitCodes.input,
     what: 'the download of a file is not complete: its progress file is still there',
-    hint: 'finish it (run the same download again); if the file is complete, delete the progress file',
+    remedies: [
+      step(
+        'finish it (run the same download again); if the file is complete, delete the progress file',
+      ),
+    ],
   },
   damagedDownload: {
     code: 'QD-6213',
     exit: exitCodes.input,
     what: 'a file that hf download has stored is damaged',
-    hint: 'download it again with hf download --force-download; if you have changed it on purpose, run touch on it',
-    remedies: [remedies.download],
+    remedies: [
+      inTerminal(
+        'download it again with hf download --force-download; if you have changed it on purpose, run touch on it',
+      ),
+      remedies.download,
+    ],
   },
 } as const satisfies Record<string, FaultKind>;

@@ -5,13 +5,18 @@
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { Lookup, Ngrams } from '../forward.ts';
 
 const badExperts = {
   code: 'QD-5425',
   exit: exitCodes.input,
   what: 'a table of the model gives a token the same expert twice, or one that does not exist',
-  hint: 'if experts were removed from the model, measure it with llama-imatrix; otherwise download it again',
+  remedies: [
+    step(
+      'if experts were removed from the model, measure it with llama-imatrix; otherwise download it again',
+    ),
+  ],
 } as const satisfies FaultKind;
 
 /** The rows of each token in turn. */

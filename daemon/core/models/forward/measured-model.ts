@@ -8,6 +8,7 @@
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { CalibrationRequest } from '../../../../proto/requests/requests.ts';
 import { assert } from '../../../util/assert.ts';
 import { outputTensor, tokenEmbedding } from '../categories.ts';
@@ -100,7 +101,7 @@ const chunksTooLong = {
   code: 'QD-5424',
   exit: exitCodes.input,
   what: 'this model attends to a selection of the tokens in chunks this long, which quantd does not compute',
-  hint: 'use shorter chunks, such as the default of 512 tokens',
+  remedies: [step('use shorter chunks, such as the default of 512 tokens')],
 } as const satisfies FaultKind;
 
 /** @throws FaultError chunksTooLong */

@@ -7,7 +7,7 @@
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
-import { remedies } from '../../../../proto/remedy.ts';
+import { inTerminal, remedies } from '../../../../proto/remedy.ts';
 import { assert } from '../../../util/assert.ts';
 import { categoryOf } from '../categories.ts';
 import type { Layer, Operation, Register, Statistic } from '../forward.ts';
@@ -29,8 +29,10 @@ const tooLarge = {
   code: 'QD-5423',
   exit: exitCodes.input,
   what: 'the Gram matrices of one layer of this model are too large to refine it',
-  hint: 'remove --refine; in place of --best, use --size or --fits alone',
-  remedies: [remedies.quickFile],
+  remedies: [
+    inTerminal('remove --refine; in place of --best, use --size or --fits alone'),
+    remedies.quickFile,
+  ],
 } as const satisfies FaultKind;
 
 /** The widths of the runs of columns that each get a Gram matrix. */

@@ -7,7 +7,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
-import { remedies } from '../../../../proto/remedy.ts';
+import { remedies, step } from '../../../../proto/remedy.ts';
 import {
   type Checkpoint,
   isSourceDtype,
@@ -111,7 +111,10 @@ function checkForm({ tensors }: Model): void {
   if (ofOllama !== undefined) {
     const what = "the file is in Ollama's own format, which llama.cpp does not load either";
     const hint = "use a GGUF that was made for llama.cpp, or the model's checkpoint";
-    throw new FaultError({ ...ggufModelFaults.badFact, what, hint }, { tensor: ofOllama });
+    throw new FaultError(
+      { ...ggufModelFaults.badFact, what },
+      { tensor: ofOllama, remedies: [step(hint)] },
+    );
   }
   // The factor of an expert's result can go into its routing weight, unless a bias is added first.
   const hasBiases = names.some((name) => name.endsWith('.ffn_down_exps.bias'));
@@ -119,8 +122,8 @@ function checkForm({ tensors }: Model): void {
   if (hasBiases && scale !== undefined) {
     const what = 'quantd cannot run experts that have both biases and scale tensors';
     const hint = 'measure the file with llama-perplexity or llama-imatrix';
-    const kind = { ...modelFaults.unknownTensor, what, hint, remedies: [remedies.quickFile] };
-    throw new FaultError(kind, { tensor: scale });
+    const kind = { ...modelFaults.unknownTensor, what, remedies: [remedies.quickFile] };
+    throw new FaultError(kind, { tensor: scale, hint });
   }
 }
 

@@ -87,7 +87,7 @@ export class PruneChecks {
       others.length > 0
         ? `use ${others.join(' or ')}`
         : 'leave out --prune-layers, and choose a smaller type instead';
-    return new FaultError({ ...ggufModelFaults.badLayer, what, hint }, { why });
+    return new FaultError({ ...ggufModelFaults.badLayer, what }, { why, hint });
   }
 
   /** Consecutive layers that pass all checks: those most like the request, and the last ones. */

@@ -54,7 +54,7 @@ export function checkPooling({ path, config }: SentenceModule): void {
       file: 'modules.json',
       key: 'path',
       why: `quantd reads only numbered folders, not ${quoted(path)}`,
-      hint: 'rename the folder to 1_Pooling, also in modules.json',
+      remedies: [step('rename the folder to 1_Pooling, also in modules.json')],
     });
   }
   const reader = new ConfigReader(file, config);

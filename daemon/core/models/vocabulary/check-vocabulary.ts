@@ -8,6 +8,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { Model } from '../family.ts';
 import { tokenizerFaults } from '../faults.ts';
 import { quotedList } from '../quoted.ts';
@@ -53,7 +54,7 @@ export function checkVocabulary(model: Model, source: 'checkpoint' | 'gguf'): st
   if (kind === 'llama' && isFatal) {
     throw new FaultError(tokenizerFaults.byteTokens, {
       why: `llama.cpp would abort on ${quotedList(missing, CHARACTERS_SHOWN_MAX)}`,
-      hint: "convert the checkpoint with the base model's tokenizer.json in its folder",
+      remedies: [step("convert the checkpoint with the base model's tokenizer.json in its folder")],
     });
   }
   const lost = characters.filter((each) => !encode(each).every(decodes));

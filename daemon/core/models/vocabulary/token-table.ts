@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
+import { step } from '../../../../proto/remedy.ts';
 import { type ConfigReader, isJsonObject, isList } from '../../checkpoint/config.ts';
 import type { Json } from '../../checkpoint/json.ts';
 import { tokenizerFaults } from '../faults.ts';
@@ -218,7 +219,12 @@ function withoutSpaces(part: string): string {
 export function refuseTokenizer(key: string, why: string): never {
   const hint =
     "check that the tokenizer is the model's own; if it is, run the model with sentence-transformers";
-  throw new FaultError(tokenizerFaults.tokenizerKind, { file: 'tokenizer.json', key, why, hint });
+  throw new FaultError(tokenizerFaults.tokenizerKind, {
+    file: 'tokenizer.json',
+    key,
+    why,
+    remedies: [step(hint)],
+  });
 }
 
 function repeatedId(tokenizer: ConfigReader, id: number, text: string, other: string): FaultError {

@@ -11,6 +11,7 @@ import {
   type RecipeFileOutput,
   recipeFile,
 } from '../../../../proto/formats/recipe-file.ts';
+import { step } from '../../../../proto/remedy.ts';
 import type { MixSize, QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import { blockTypes } from '../../gguf/block-types.ts';
 import { DEFAULT_FILES, DEFAULT_TYPE, findDefaultFile } from '../../recipe/best.ts';
@@ -97,7 +98,8 @@ export function findNames(
     const found = named.length > 0 ? named : listBest(names, text);
     if (found.length > 0) return found;
     const hint = `it has ${names.join(', ')}`;
-    if (!isTypeName(text)) throw new FaultError(updateFaults.unknownType, { why: text, hint });
+    if (!isTypeName(text))
+      throw new FaultError(updateFaults.unknownType, { why: text, remedies: [step(hint)] });
     onAbsent(`the release has no ${text} to remove; ${hint}`);
     return [];
   });
