@@ -95,7 +95,10 @@ test('a long wait for the rate limit is announced', async () => {
   const headers = { ratelimit: '"resolvers";r=0;t=75' };
   hub.rule({ at: 'hub', path: '/resolve/', trouble: { kind: 'status', status: 429, headers } });
   await open();
-  expect(notices).toEqual([expect.stringMatching(/^waiting 75 s .*a token \(HF_TOKEN\)/)]);
+  expect(notices).toEqual([
+    expect.stringMatching(/^waiting 75 s .*an access token/),
+    'the hub answers again',
+  ]);
 });
 
 test('many reads share one signal without a warning', async () => {
