@@ -91,8 +91,7 @@ function downloadText({ downloadBytes, stream }: RunEstimate): string {
 
 function diskText({ peers, outputBytes, drives = [] }: RunEstimate): string {
   const own = peers.find(({ isLocal }) => isLocal);
-  const amounts = drives.map(({ path, bytes }) => `${bytesText(bytes)} on ${path}`);
+  const amounts = drives.map(({ path, bytes }) => `${bytesText(bytes)} on the drive ${path}`);
   if (amounts.length > 1) return `${amounts.join(' and ')} while it runs`;
-  const where = drives[0] ? ` on ${drives[0].path}` : '';
-  return `${bytesText(Math.max(outputBytes, own?.diskBytes ?? 0))}${where} while it runs`;
+  return `${bytesText(Math.max(outputBytes, own?.diskBytes ?? 0))} while it runs`;
 }
