@@ -18,30 +18,16 @@ import { dirname, join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
 import { findDaemon, stopDaemon } from '../../cli/client/daemon.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
-import { directoryRepository, type RepositoryFile } from '../support/hub/repository.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, type Desk, OPEN_MODEL, untilEstimated, useDesks } from './desk.ts';
+import { interruptDownload } from './interrupt-download.ts';
 
 /** The hub answers dry runs. It calls `act` before it sends a real run its first bytes. */
-async function interruptFirstRun({ hub, data }: Desk, act: () => void): Promise<void> {
-  const repository = await directoryRepository(CHECKPOINT, { name: OPEN_MODEL });
-  let hasActed = false;
-  const files = repository.files.map(
-    (file): RepositoryFile => ({
-      ...file,
-      read: (offset, bytes) => {
-        if (!hasActed && existsSync(join(data, 'runs/1.json'))) {
-          hasActed = true;
-          act();
-        }
-        return file.read(offset, bytes);
-      },
-    }),
-  );
-  hub.serve({ ...repository, files });
+function interruptFirstRun(desk: Desk, act: () => void): Promise<void> {
+  return interruptDownload(desk, () => existsSync(join(desk.data, 'runs/1.json')), act);
 }
 
 describe.skipIf(requireOrSkip('disks in a browser', whyNoBrowser))('the page', () => {

@@ -23,13 +23,14 @@ import { findDaemon, stopDaemon } from '../../cli/client/daemon.ts';
 import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
 import { root } from '../support/built.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
-import { directoryRepository, type RepositoryFile } from '../support/hub/repository.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
 import { isLeftToSoak, soakTest } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, type Desk, OPEN_MODEL, readLine, untilEstimated, useDesks } from './desk.ts';
+import { interruptDownload } from './interrupt-download.ts';
 
 const VISION = join(root, 'fixtures/published/gemma3-vision');
 const KIB = 1024;
@@ -43,25 +44,6 @@ const listIn = (folder: string, pattern: RegExp): string[] =>
 const listWorkFolders = (folder: string): string[] => listIn(folder, /^\.quantd-work-/);
 const readGgufs = (folder: string): Buffer[] =>
   listIn(folder, /\.gguf$/).map((path) => readFileSync(path));
-
-/** The hub calls `act` once, when it is about to send weights and `isDue` holds. */
-async function interrupt({ hub }: Desk, isDue: () => boolean, act: () => void): Promise<void> {
-  const repository = await directoryRepository(CHECKPOINT, { name: OPEN_MODEL });
-  let hasActed = false;
-  const files = repository.files.map(
-    (file): RepositoryFile => ({
-      ...file,
-      read: (offset, bytes) => {
-        if (!hasActed && isDue()) {
-          hasActed = true;
-          act();
-        }
-        return file.read(offset, bytes);
-      },
-    }),
-  );
-  hub.serve({ ...repository, files });
-}
 
 /** Its socket is on a disk that is about to be unmounted. */
 async function stop({ data }: Desk): Promise<void> {
@@ -97,7 +79,7 @@ describe.skipIf(requireOrSkip('two drives in a browser', whyNoBrowser))('the pag
       const noteMode = (): void => {
         modes.push(...listWorkFolders(desk.outputs).map((path) => statSync(path).mode & 0o777));
       };
-      await interrupt(desk, () => listWorkFolders(desk.outputs).length > 0, noteMode);
+      await interruptDownload(desk, () => listWorkFolders(desk.outputs).length > 0, noteMode);
       const [, ...command] = (await readLine(page, 'The same in a terminal')).split(' ');
       await press(page, /^Start/);
       await sees(page, 'read back and verified');
@@ -123,7 +105,7 @@ describe.skipIf(requireOrSkip('two drives in a browser', whyNoBrowser))('the pag
         listWorkFolders(desk.outputs).some((path) =>
           readdirSync(path, { recursive: true }).some((file) => file.includes('config.json')),
         );
-      await interrupt(desk, hasDownload, () => process.kill(daemon.pid, 'SIGKILL'));
+      await interruptDownload(desk, hasDownload, () => process.kill(daemon.pid, 'SIGKILL'));
       await runQuantd(args, desk);
       const [folder = expect.unreachable()] = listWorkFolders(desk.outputs);
       expect((await mustRunQuantd(['clean', '--dry-run', '--json'], desk)).stdout).toContain(
@@ -147,7 +129,11 @@ describe.skipIf(requireOrSkip('two drives in a browser', whyNoBrowser))('the pag
         runQuantd(['quantize', OPEN_MODEL, '--type', 'Q4_K_M', '--out', out, '--json'], desk);
       await withSmallDisk(desk.data, '200m', async (system) => {
         const page = await desk.open();
-        await interrupt(desk, () => existsSync(join(desk.data, 'runs/1.json')), system.fill);
+        await interruptDownload(
+          desk,
+          () => existsSync(join(desk.data, 'runs/1.json')),
+          system.fill,
+        );
         await run(join(desk.home, 'first'));
         await page.locator('.fault', { hasText: `on the drive ${desk.data}` }).waitFor();
         await look(page, 'data-drive-full');

@@ -81,12 +81,12 @@ export class LimitStore {
     return this.#stored;
   }
 
-  /** The owner's. */
+  /** The owner's limits. */
   get limits(): Limits {
     return this.#limits;
   }
 
-  /** What coordinators have added. */
+  /** The limits that coordinators have added. */
   get clusterLimits(): Limits {
     return this.#clusterLimits;
   }

@@ -12,9 +12,9 @@ import { Pauses } from './pauses.ts';
 export interface MachineLimits {
   readonly store: LimitStore;
   readonly pauses: Pauses;
-  /** For this machine's own runs. */
+  /** Paces the transfers of this machine's own runs. */
   readonly bandwidth: Bandwidth;
-  /** For the cluster's work, which also keeps to a coordinator's limits. */
+  /** Paces the transfers of the cluster's work, which also keeps to a coordinator's limits. */
   readonly clusterBandwidth: Bandwidth;
   readonly gpu: GpuLimit;
 }

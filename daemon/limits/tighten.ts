@@ -1,4 +1,4 @@
-/** Checks that the limits which a coordinator asks for only tighten those of the machine's owner. */
+/** Checks that a coordinator's limits are no looser than the owner's limits. */
 
 import { overlap } from '../../proto/requests/hours.ts';
 import {

@@ -22,7 +22,7 @@ export interface TypeChoice {
   readonly relativeSpeed?: number;
   readonly fits: boolean;
   readonly verdict: string;
-  /** By the type's typical error. */
+  /** The grade of the type's typical KL divergence. */
   readonly quality: Quality;
 }
 

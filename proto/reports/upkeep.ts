@@ -62,9 +62,9 @@ export function isOffAfterMismatch(
 }
 
 export interface LimitsView extends PauseView {
-  /** The owner's, as they were typed. */
+  /** The owner's limits, as they were typed. */
   readonly limits: LimitOptions;
-  /** What coordinators have added for the cluster's work, and the name of the last one to do so. */
+  /** The limits that coordinators have added for the cluster's work, and the name of the last one to do so. */
   readonly cluster?: { readonly by: string; readonly options: ClusterOptions } | undefined;
   /** A daemon that was started before an upgrade reports none. */
   readonly gpu?: GpuDecision;

@@ -5,13 +5,13 @@
  */
 
 export interface Hours {
-  /** As it was typed. */
+  /** The option's value, as it was typed. */
   readonly text: string;
   readonly spans: readonly Span[];
 }
 
 interface Span {
-  /** In minutes since Sunday at 0:00. */
+  /** The start time, in minutes since Sunday at 0:00. */
   readonly start: number;
   readonly minutes: number;
 }
@@ -45,7 +45,7 @@ export function readHours(text: string): Hours | undefined {
   return spans.length > 0 && namedDays.length === 0 ? { text: text.trim(), spans } : undefined;
 }
 
-/** By the machine's own time. */
+/** Whether the date lies within the hours, in this machine's time zone. */
 export function isWithin({ spans }: Hours, date: Date): boolean {
   const minute = date.getDay() * DAY_MINUTES + date.getHours() * 60 + date.getMinutes();
   return spans.some((span) => contains(span, minute));
@@ -62,7 +62,7 @@ function contains({ start, minutes }: Span, minute: number): boolean {
   return (minute - start + WEEK_MINUTES) % WEEK_MINUTES < minutes;
 }
 
-/** On Sunday. */
+/** Reads a range such as `22:30-7`, as a span that begins on Sunday. */
 function readRange(word: string): Span | undefined {
   const [from, to, ...rest] = word.split('-').map(readTime);
   if (from === undefined || to === undefined || rest.length > 0) return undefined;

@@ -86,7 +86,7 @@ export class PageCommands {
 
   /**
    * The JSON lines of a command. It is ended when `signal` aborts.
-   * @param variables replace those of the last `quantd dashboard`
+   * @param variables override the environment of the last `quantd dashboard`
    * @throws FaultError if too many are running, or if it fails without printing a line
    */
   async *run(

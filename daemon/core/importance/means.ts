@@ -15,7 +15,7 @@ import { DAMPING_MIN, type GramSpan } from './gram.ts';
 export const MEANS_SPAN = 512;
 
 interface SignedSums {
-  /** For faults. */
+  /** The imatrix file, which an error names. */
   readonly file: string;
   readonly tensor: string;
   /** (slices, columns), as are the weights. */

@@ -222,7 +222,7 @@ export const releaseFaults = {
     what: 'the release was calibrated on a different number of texts',
     remedies: [
       inTerminal(
-        'name all of them in their order, or leave --calibration out to use those of the release',
+        "name all of them in their order, or leave --calibration out to use the release's texts",
       ),
     ],
   },
