@@ -69,7 +69,7 @@ import type { Clock } from './ports/index.ts';
 import type { TuningTools } from './ports/tuning.ts';
 import { exitForRestart, type RestartCause } from './restart.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
-import type { MeasureTools } from './roles/measure/prepare-measure.ts';
+import type { MeasureTools } from './roles/pass/prepare-measure.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
 import { delegateLinks } from './roles/shared/delegate-links.ts';
 import { Service, type ServicePeers } from './service.ts';

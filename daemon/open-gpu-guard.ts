@@ -13,7 +13,7 @@ import type { MachineLimits } from './limits/machine-limits.ts';
 import type { Gpu } from './ports/gpu.ts';
 import type { DurableFolders, Log } from './ports/index.ts';
 import { GpuGuard } from './roles/gpu/gpu-guard.ts';
-import type { MeasureTools } from './roles/measure/prepare-measure.ts';
+import type { MeasureTools } from './roles/pass/prepare-measure.ts';
 import type { RunPeers } from './run-carrier.ts';
 import type { Settings } from './settings.ts';
 

@@ -54,7 +54,7 @@ import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { describeModel } from './roles/import/describe-model.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import { openModelSource } from './roles/lora/open-adapter.ts';
-import type { MeasureTools } from './roles/measure/prepare-measure.ts';
+import type { MeasureTools } from './roles/pass/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
 import { choose } from './roles/runs/choose.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';

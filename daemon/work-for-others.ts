@@ -21,7 +21,7 @@ import type { MachineLimits } from './limits/machine-limits.ts';
 import type { Leaving } from './overview/leaving.ts';
 import type { Clock } from './ports/index.ts';
 import type { TuningTools } from './ports/tuning.ts';
-import type { MeasureTools } from './roles/measure/prepare-measure.ts';
+import type { MeasureTools } from './roles/pass/prepare-measure.ts';
 import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { TuneWorker } from './roles/worker/tune-worker.ts';
 import { Worker } from './roles/worker/worker.ts';

@@ -21,7 +21,7 @@ import { openGpuGuard } from '../../daemon/open-gpu-guard.ts';
 import type { FinishedFiles } from '../../daemon/ports/index.ts';
 import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
 import { Offloading } from '../../daemon/roles/guests/offloading.ts';
-import { findFinished, keepFinished } from '../../daemon/roles/measure/finished-matrices.ts';
+import { findFinished, keepFinished } from '../../daemon/roles/sums/finished-matrices.ts';
 import { Service } from '../../daemon/service.ts';
 import { parseSettings } from '../../daemon/settings.ts';
 import { readSelfTests } from '../../kernels/self-tests.mjs';

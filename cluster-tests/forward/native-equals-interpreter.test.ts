@@ -119,18 +119,20 @@ test.each(cases)(
         const kernels = openKernels({ isa, threads });
         const opened = await openNative(kernels, directory, others);
         const native: NativeModel = { ...opened, forward: model.forward };
-        for (const waveChunks of [2, 1]) {
-          const run = await runNative(native, chunks, waveChunks);
+        for (const ubatchChunks of [2, 1]) {
+          const run = await runNative(native, chunks, ubatchChunks);
           const ours = [run.embedding, ...run.layers, run.head];
           const found = all.map((layer, n) =>
             digestsOf(layer, ours[n] ?? { registers: new Map(), sums: new Uint8Array() }),
           );
-          expect(found, `${isa}, ${threads} threads, ${waveChunks} chunks`).toEqual(expected);
+          expect(found, `${isa}, ${threads} threads, ${ubatchChunks} chunks`).toEqual(expected);
         }
         kernels.close();
       }
     }
-    console.log(`${name}, ${mode}: ${isas.join(', ')}; 1 and 2 threads; waves of 2 and of 1`);
+    console.log(
+      `${name}, ${mode}: ${isas.join(', ')}; 1 and 2 threads; micro-batches of 2 and of 1`,
+    );
   },
 );
 

@@ -61,16 +61,16 @@ export async function observeNative(
   return pass(model, chunks, (layer, ubatch, given) => observe(model, layer, ubatch, given));
 }
 
-/** Group sums and registers of every layer, over micro-batches of at most `waveChunks` chunks. */
+/** Group sums and registers of every layer, over micro-batches of at most `ubatchChunks` chunks. */
 export async function runNative(
   model: NativeModel,
   chunks: readonly Int32Array[],
-  waveChunks: number,
+  ubatchChunks: number,
 ): Promise<Pass<UbatchRun>> {
   const sums = new Map<Layer, Uint8Array>();
   const ubatches: Pass<UbatchRun>[] = [];
-  for (let first = 0; first < chunks.length; first += waveChunks) {
-    const some = chunks.slice(first, first + waveChunks);
+  for (let first = 0; first < chunks.length; first += ubatchChunks) {
+    const some = chunks.slice(first, first + ubatchChunks);
     const done = await pass(model, some, async (layer, ubatch, given) => {
       const run = await runUbatch(model, layer, ubatch, given, sums.get(layer));
       sums.set(layer, run.sums);
@@ -84,7 +84,7 @@ export async function runNative(
   ): UbatchRun => {
     const runs = ubatches.map((done) => {
       const run = of(done);
-      assert(run !== undefined, 'every wave passes every layer');
+      assert(run !== undefined, 'every micro-batch passes every layer');
       return run;
     });
     return joinUbatches(runs, layer);
@@ -100,7 +100,7 @@ export async function runNative(
 /** What the layer leaves of all micro-batches, one behind the other; the last has the sums of all. */
 function joinUbatches(ubatches: readonly UbatchRun[], layer: Layer): UbatchRun {
   const last = ubatches.at(-1);
-  assert(last !== undefined, 'there is a wave');
+  assert(last !== undefined, 'there is a micro-batch');
   const registers = layer.leaves.map(({ register }): [Register, Float32Array] => {
     const parts = ubatches.map((ubatch) => ubatch.registers.get(register) ?? new Float32Array());
     const whole = new Float32Array(parts.reduce((sum, { length }) => sum + length, 0));
@@ -123,7 +123,7 @@ async function pass<Run extends { readonly registers: Registers }>(
   const positions = chunks[0]?.length ?? 0;
   assert(
     chunks.every(({ length }) => length === positions),
-    'chunks of a wave have one length',
+    'chunks of a micro-batch have one length',
   );
   const ubatch = { chunks: chunks.length, positions };
   const begun = await run(embedding.layer, ubatch, await lookUp(model, ...chunks));

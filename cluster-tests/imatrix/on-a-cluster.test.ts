@@ -62,8 +62,8 @@ test.each(
     [
       ['one thread', ['--threads', '1'], {}],
       ['two threads', ['--threads', '2'], {}],
-      ['waves of one chunk', ['--wave', '1'], {}],
-      ['waves of three chunks', ['--wave', '3'], {}],
+      ['micro-batches of one chunk', ['--wave', '1'], {}],
+      ['micro-batches of three chunks', ['--wave', '3'], {}],
       ['scalar kernels', [], { QUANTD_ISA: 'scalar' }],
       ['avx2 kernels', [], { QUANTD_ISA: 'avx2' }],
     ],

@@ -11,7 +11,7 @@ import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import type { Outputs } from '../../daemon/core/run/outputs.ts';
 import type { Destination } from '../../daemon/core/run/run-spec.ts';
 import type { DescribedSource } from '../../daemon/roles/inputs/describe-source.ts';
-import { measuredOf } from '../../daemon/roles/measure/measure-source.ts';
+import { measuredOf } from '../../daemon/roles/pass/measure-source.ts';
 import { openRun, type Run } from '../../daemon/roles/runs/open-run.ts';
 import { scoreOutputs } from '../../daemon/roles/runs/recommend.ts';
 import { finishRun, makeOutputs } from '../../daemon/roles/runs/run.ts';

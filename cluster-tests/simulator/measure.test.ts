@@ -90,7 +90,14 @@ test.each([0, 1])(
     });
     const scenario: Partial<MeasureScenario> = {
       ...{ kind: 'troubled', workers, coordinatorWorks: true, startsMs: [0], calmFromMs: 300_000 },
-      ...{ chunks: 32, chunkMs: 1000, waveChunks: 0, isStreamed: false, replicas: 1, misfortunes },
+      ...{
+        chunks: 32,
+        chunkMs: 1000,
+        ubatchChunks: 0,
+        isStreamed: false,
+        replicas: 1,
+        misfortunes,
+      },
       ...{ frail: undefined, slow: undefined, far: undefined, older: undefined, hub: undefined },
       ...{ deathAtDisk: undefined, badAt: new Map(), quantizes: false, network: calmNetwork },
       refines: false,
@@ -155,7 +162,7 @@ describe('with five machines and 100 chunks', { tags: 'long' }, () => {
     ['every hint comes twice', { hintCopies: 2 }],
     ['two machines share each stage', { replicas: 2 }],
     ['all machines share all layers', { replicas: 5 }],
-    ['each wave has one chunk', { waveChunks: 1 }],
+    ['each micro-batch has one chunk', { ubatchChunks: 1 }],
     ['weights do not fit into memory', { isStreamed: true }],
     ['a lease outlasts the inactivity timeout', slow],
     ['each machine fetches its part', { hub: { flips: 0, hasNoWay: [2] } }],
@@ -246,7 +253,7 @@ describe('with five machines and 100 chunks', { tags: 'long' }, () => {
   });
 
   test('calibration continues if a machine that shares a stage dies with open leases', async () => {
-    const shared = { ...quiet, replicas: 2, waveChunks: 4, chunkMs: 100, network: calmNetwork };
+    const shared = { ...quiet, replicas: 2, ubatchChunks: 4, chunkMs: 100, network: calmNetwork };
     const what = { kind: 'kill', awayMs: 3_600_000 } as const;
     // A third and more than two thirds of the time that it takes without.
     for (const [at, atMs] of [8_000, 18_500].entries()) {
@@ -263,7 +270,7 @@ describe('with five machines and 100 chunks', { tags: 'long' }, () => {
 
   test('a machine that is much slower than it claims does not stall the run', async () => {
     const times = { chunks: 200, chunkMs: 200, calmFromMs: 10_000_000, network: calmNetwork };
-    const even = { ...quiet, ...times, waveChunks: 0, isStreamed: false };
+    const even = { ...quiet, ...times, ubatchChunks: 0, isStreamed: false };
     const slow = { machine: 2, times: 10 };
     const slowdowns: number[] = [];
     for (const seed of [1, 2, 3, 9]) {

@@ -305,13 +305,13 @@ export class Measuring {
   }
 
   #calibration(): CalibrationRequest {
-    const { chunks, replicas, waveChunks, refines } = this.#scenario;
+    const { chunks, replicas, ubatchChunks, refines } = this.#scenario;
     return {
       files: [{ path: `${TEXTS}/text`, given: 'text' }],
       ...{ default: false, chat: false, parseSpecial: false, processOutput: false, ppl: false },
       ...{ ctx: CHUNK_TOKENS, fromChunk: 0, chunks, replicas },
       ...(refines && { moments: true }),
-      ...(waveChunks === 0 ? {} : { waveChunks }),
+      ...(ubatchChunks === 0 ? {} : { waveChunks: ubatchChunks }),
     };
   }
 }

@@ -106,7 +106,7 @@ export interface MeasureScenario extends Scenario {
   readonly chunks: number;
   readonly replicas: number;
   /** 0 leaves it to each machine. */
-  readonly waveChunks: number;
+  readonly ubatchChunks: number;
   /** Chunks that are bad, with the layer in which it shows. */
   readonly badAt: ReadonlyMap<number, number>;
   /** Of one chunk in one layer. */
@@ -159,7 +159,7 @@ export function calmCalibration(workers: number): Partial<MeasureScenario> {
     chunks: BEST_CHUNKS,
     chunkMs: 5,
     replicas: 1,
-    waveChunks: 0,
+    ubatchChunks: 0,
     badAt: new Map(),
     slow: undefined,
     hub: undefined,
@@ -210,7 +210,7 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
     misfortunes: [...scenario.misfortunes, ...inventRestarts(rng, scenario)],
     chunks,
     replicas: rng.pick([1, 1, 1, 2, 3]),
-    waveChunks: rng.pick([0, 0, 1, 3]),
+    ubatchChunks: rng.pick([0, 0, 1, 3]),
     hintCopies: rng.pick([1, 0, 2]),
     badAt: new Map(badAt),
     chunkMs: rng.skewed(1, 300),

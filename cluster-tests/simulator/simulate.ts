@@ -222,7 +222,7 @@ async function runReference({ best, chunks, badAt }: MeasureScenario): Promise<B
   const machine = {
     ...calmScenario(0),
     chunkMs: 1,
-    waveChunks: 0,
+    ubatchChunks: 0,
     slow: undefined,
     hub: undefined,
   };

@@ -11,7 +11,7 @@ import { OF_SOURCE, scoredModel } from '../../daemon/core/score/passes.ts';
 import { inIntegers } from '../../daemon/core/score/precision.ts';
 import { FIRST_POSITION } from '../../daemon/core/tune/judge.ts';
 import { forTraining, tunedModel } from '../../daemon/core/tune/tuned-model.ts';
-import { InputEmbeddings } from '../../daemon/roles/measure/input-embeddings.ts';
+import { InputEmbeddings } from '../../daemon/roles/stage/input-embeddings.ts';
 import { joinFloats, LayerStack } from '../../daemon/roles/tune/layer-stack.ts';
 import { openModel } from '../score/open-model.ts';
 import { addonPath } from '../support/built.ts';

@@ -198,7 +198,7 @@ void RunUbatch(const PreparedLayer& layer, const ForwardKernels& forward, Team& 
                {chunks, kPositions, {hidden.data(), targets.data(), loss.data()},
                 scratch.get() + 1, made.sums.data()},
                stop);
-  if (reply.stopped || reply.file_shrunk || !reply.bad.empty()) Fail("a wave did not pass");
+  if (reply.stopped || reply.file_shrunk || !reply.bad.empty()) Fail("a micro-batch did not pass");
   for (size_t t = 0; t < tokens; ++t) {
     const float* const row = hidden.data() + t * kHidden;
     made.state.insert(made.state.end(), row, row + kHidden);

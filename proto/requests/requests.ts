@@ -129,6 +129,7 @@ export const calibrationRequest = z.strictObject({
   /** Machines that run the same layers, each for a part of the chunks. */
   replicas: z.number().int().min(1).max(REPLICAS_MAX).default(1),
   /** The most chunks of a micro-batch. */
+  /** The most chunks of a micro-batch. Run records store it under this name. */
   waveChunks: count.optional(),
 });
 

@@ -4,7 +4,7 @@ import { pipelineShare } from './pipeline-share.ts';
 test('two micro-batches on two machines progress in three equal steps', () => {
   const after = (...passed: number[]): number => {
     const layers = passed.map((each) => ({ multiplications: 5, passed: each }));
-    return pipelineShare({ chunks: 32, waveChunks: 16, layers, starts: [0, 1] });
+    return pipelineShare({ chunks: 32, ubatchChunks: 16, layers, starts: [0, 1] });
   };
   const turns = [after(0, 0), after(16, 0), after(32, 16), after(32, 32)];
   expect(turns.map((share) => Math.round(300 * share))).toEqual([0, 100, 200, 300]);
@@ -17,5 +17,5 @@ test('pipeline progress weights each layer by its work', () => {
     { multiplications: 1, passed: 4 },
     { multiplications: 3, passed: 0 },
   ];
-  expect(pipelineShare({ chunks: 4, waveChunks: 16, layers, starts: [0] })).toBe(0.25);
+  expect(pipelineShare({ chunks: 4, ubatchChunks: 16, layers, starts: [0] })).toBe(0.25);
 });

@@ -8,15 +8,15 @@
 export interface Pipeline {
   readonly chunks: number;
   /** Chunks that pass a stage together. */
-  readonly waveChunks: number;
+  readonly ubatchChunks: number;
   /** `passed`: the chunks that are through it. */
   readonly layers: readonly { readonly multiplications: number; readonly passed: number }[];
   /** The first layer of each stage, ascending. */
   readonly starts: readonly number[];
 }
 
-export function pipelineShare({ chunks, waveChunks, layers, starts }: Pipeline): number {
-  const ubatch = Math.min(waveChunks, chunks);
+export function pipelineShare({ chunks, ubatchChunks, layers, starts }: Pipeline): number {
+  const ubatch = Math.min(ubatchChunks, chunks);
   // In the time that a stage takes for one chunk.
   const lefts = starts.map((from, stage) => {
     let [work, left] = [0, 0];

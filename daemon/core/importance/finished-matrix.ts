@@ -4,7 +4,7 @@
  *   ImportanceMatrix + events about it ──▶ encodeFinished ──▶ bytes ──▶ decodeFinished
  *
  * Its numbers are those of the measurement, 4 bytes each where the sums that they come from have 16. Texts are
- * not named: the same ones may have other names in the next run. Read next: roles/measure/finished-matrices.ts.
+ * not named: the same ones may have other names in the next run. Read next: roles/sums/finished-matrices.ts.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';

@@ -4,7 +4,7 @@
  *   LayerSums of any peers, in any order ──▶ addIntegerSums ──▶ the sums of all groups
  *
  * Sums are integers, so merging is adding, and only disjoint sets of groups may be added.
- * roles/measure/sums-store.ts tracks who has which groups.
+ * roles/sums/sums-store.ts tracks who has which groups.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -4,7 +4,7 @@
  *   operations in their order, RoPE tables, digests of their self-tests ──▶ arithmeticOf ──▶ 32 digits
  *
  * Sums with different digests are never added: it is part of the key that sums are stored under, and of the run
- * id. Read next: used-kernels.ts, roles/measure/sums-folders.ts.
+ * id. Read next: used-kernels.ts, roles/sums/sums-folders.ts.
  */
 
 import type { Digests } from '../../../proto/self-tests.ts';

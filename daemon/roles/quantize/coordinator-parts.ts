@@ -7,7 +7,6 @@ import type { Plan } from '../../core/plan/plan.ts';
 import type { Pinning } from '../../core/schedule/take-over.ts';
 import type { Clock, Kernels, Network, Source } from '../../ports/index.ts';
 import type { Guests } from '../guests/offloading.ts';
-import type { GramStore } from '../measure/gram-store.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
@@ -15,6 +14,7 @@ import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Provenance } from '../shared/provenance.ts';
 import type { Watched } from '../shared/watch.ts';
+import type { GramStore } from '../sums/gram-store.ts';
 import type { RecheckOptions } from './rechecks.ts';
 import type { TaskRunner } from './task-runner.ts';
 

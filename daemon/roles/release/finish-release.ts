@@ -30,7 +30,7 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { referenceOf } from '../measure/measure-source.ts';
+import { referenceOf } from '../pass/measure-source.ts';
 import type { Run } from '../runs/open-run.ts';
 import { findEvent, type RunResult } from '../runs/seal.ts';
 import { Progress } from '../shared/progress.ts';

@@ -3,7 +3,7 @@
 import type { LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
+import { findChecked, keepChecked } from '../sums/finished-matrices.ts';
 import type { PrivateTextPorts } from './private-texts.ts';
 
 const COMMIT_SUFFIX = /@[0-9a-f]{40,64}$/;

@@ -7,8 +7,8 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedText } from '../../../proto/formats/lockfile.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import { findChecked, keepChecked } from '../sums/finished-matrices.ts';
 
 export type PrivateTextPorts = Pick<RunPorts, 'finished' | 'kernels' | 'sha256'>;
 

@@ -2,8 +2,8 @@
 
 import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
-import { type Measured, openMeasurement, type Reused } from '../measure/measure.ts';
-import { measureRequestOf } from '../measure/measure-source.ts';
+import { type Measured, openMeasurement, type Reused } from '../pass/measure.ts';
+import { measureRequestOf } from '../pass/measure-source.ts';
 import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';

@@ -26,7 +26,7 @@ import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
-import { Homes } from '../measure/homes.ts';
+import { Homes } from '../pass/homes.ts';
 import {
   findMeasured,
   type Measured,
@@ -34,9 +34,9 @@ import {
   type OpenedMeasurement,
   openMeasurement,
   type Reused,
-} from '../measure/measure.ts';
-import { measuredOf, measureRequestOf } from '../measure/measure-source.ts';
-import type { MeasureContext } from '../measure/prepare-measure.ts';
+} from '../pass/measure.ts';
+import { measuredOf, measureRequestOf } from '../pass/measure-source.ts';
+import type { MeasureContext } from '../pass/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { openPassWindows } from '../windows/pass-windows.ts';
 import { calibrate } from '../windows/window-loop.ts';

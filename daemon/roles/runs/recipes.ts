@@ -36,7 +36,7 @@ import { type DescribedSource, describeSource } from '../inputs/describe-source.
 import { totalsOf } from '../inputs/inspect.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';
 import { readNamed } from '../inputs/open-recipe.ts';
-import { unmeasuredMatrix } from '../measure/measure-source.ts';
+import { unmeasuredMatrix } from '../pass/measure-source.ts';
 import type { RunPorts, SourceOptions } from './run-ports.ts';
 
 export interface RecipesPorts

@@ -25,8 +25,8 @@ import type { DescribedSource, DescribePorts } from '../inputs/describe-source.t
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
-import type { Homes } from '../measure/homes.ts';
-import type { MeasureTools } from '../measure/prepare-measure.ts';
+import type { Homes } from '../pass/homes.ts';
+import type { MeasureTools } from '../pass/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
 import type { Offer } from '../shared/offers.ts';

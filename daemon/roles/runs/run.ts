@@ -21,7 +21,7 @@ import { isEmbedder } from '../../core/advice/model-use.ts';
 import type { Outputs, OutputsRequest } from '../../core/run/outputs.ts';
 import { comparesPlainTypes } from '../../core/run/strategy.ts';
 import { withGivenMmproj } from '../inputs/open-encoders.ts';
-import type { Measured, Reused } from '../measure/measure.ts';
+import type { Measured, Reused } from '../pass/measure.ts';
 import { withoutUnverified } from '../proof/quarantine.ts';
 import { doneEvent } from '../shared/progress.ts';
 import type { BadChunks, Calibrator } from '../windows/calibrator.ts';

@@ -4,7 +4,7 @@ import type { CheckedScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { joinScoreWindows } from '../../core/run/disk-use.ts';
 import { scoredChunks } from '../../core/score/score-settings.ts';
-import { Homes } from '../measure/homes.ts';
+import { Homes } from '../pass/homes.ts';
 import {
   readModelInfo,
   referenceAhead,

@@ -9,11 +9,11 @@ import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-
 import { hex } from '../../core/ids/unit-id.ts';
 import type { OutputRequest, Plan } from '../../core/plan/plan.ts';
 import type { Guests } from '../guests/offloading.ts';
-import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { PlacementRecord } from '../outputs/placement-record.ts';
+import type { Measured } from '../pass/measure.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator } from '../quantize/coordinator.ts';

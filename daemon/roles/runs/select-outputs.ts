@@ -35,7 +35,7 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { mmprojOutputs, noteLeftMmproj, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { checkRunnable, measuredOf } from '../measure/measure-source.ts';
+import { checkRunnable, measuredOf } from '../pass/measure-source.ts';
 import type { RunPorts } from './run-ports.ts';
 import type { Session } from './session.ts';
 

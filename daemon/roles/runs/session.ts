@@ -4,7 +4,7 @@ import type { OutputsRequest } from '../../core/run/outputs.ts';
 import type { Source } from '../../ports/index.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
-import { Homes } from '../measure/homes.ts';
+import { Homes } from '../pass/homes.ts';
 import { Progress } from '../shared/progress.ts';
 import { Provenance, Restart } from '../shared/provenance.ts';
 import type { Execution, RunContext, RunPorts } from './run-ports.ts';

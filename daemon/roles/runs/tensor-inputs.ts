@@ -23,7 +23,7 @@ import { isMadeWithImportance } from '../../core/plan/plan.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import type { OpenedCalibration } from '../inputs/open-calibration.ts';
-import { measuredOf } from '../measure/measure-source.ts';
+import { measuredOf } from '../pass/measure-source.ts';
 import type { Run } from './open-run.ts';
 import type { RunPorts } from './run-ports.ts';
 

@@ -14,10 +14,10 @@ import { decodePeaks } from '../../core/score/peaks.ts';
 import type { Source, WeightPiece } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
-import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
-import type { SumsStore } from '../measure/sums-store.ts';
+import { openSums, type PassedModel, type Prepared } from '../pass/prepare-measure.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { mapPiece, mapStored } from '../shared/mapped-weights.ts';
+import type { SumsStore } from '../sums/sums-store.ts';
 import { runTask, runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
 import {

@@ -17,8 +17,8 @@ import {
 } from '../../core/score/header-differences.ts';
 import { TEXT_PROBES } from '../../core/score/header-probes.ts';
 import { type Candidate, rankFiles } from '../../core/score/rank-files.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
-import type { MeasurePorts } from '../measure/prepare-measure.ts';
+import type { MeasurePorts } from '../pass/prepare-measure.ts';
+import { findChecked, keepChecked } from '../sums/finished-matrices.ts';
 import type { ModelInfo } from './pass.ts';
 
 interface ScoredFile {

@@ -13,8 +13,8 @@ import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, passOf, resultLayers } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import type { Homes } from '../measure/homes.ts';
-import { sharesEvents } from '../measure/measure.ts';
+import type { Homes } from '../pass/homes.ts';
+import { sharesEvents } from '../pass/measure.ts';
 import {
   chunkOf,
   describePass,
@@ -24,7 +24,7 @@ import {
   type PassedModel,
   type Prepared,
   preparePass,
-} from '../measure/prepare-measure.ts';
+} from '../pass/prepare-measure.ts';
 import type { SweepContext, WindowTask } from '../windows/sweep.ts';
 import { WindowedPass } from '../windows/windowed-pass.ts';
 

@@ -18,7 +18,7 @@ import {
   openFetching,
   openSums,
   type Prepared,
-} from '../measure/prepare-measure.ts';
+} from '../pass/prepare-measure.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { copyRanges } from '../windows/copy-ranges.ts';

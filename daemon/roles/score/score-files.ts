@@ -31,9 +31,9 @@ import { checkpointOfGguf, type DescribedSource } from '../inputs/describe-sourc
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import { listGgufFolder, openGguf } from '../inputs/open-gguf.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
-import type { MeasurePorts } from '../measure/prepare-measure.ts';
+import type { MeasurePorts } from '../pass/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
+import { findChecked, keepChecked } from '../sums/finished-matrices.ts';
 import type { WindowTask } from '../windows/sweep.ts';
 import { type ComparedFile, compare, inPasses } from './compare.ts';
 import type { FileComparison } from './file-comparison.ts';

@@ -20,8 +20,8 @@ import {
   describeSource,
 } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
-import { Homes } from '../measure/homes.ts';
-import type { MeasurePorts } from '../measure/prepare-measure.ts';
+import { Homes } from '../pass/homes.ts';
+import type { MeasurePorts } from '../pass/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { openPassWindows, type PassWindowPorts } from '../windows/pass-windows.ts';
 import { singleWindow } from '../windows/windows.ts';

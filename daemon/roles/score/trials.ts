@@ -14,8 +14,8 @@ import { type LayerWindow, listTensorNames } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { Mutex } from '../../util/mutex.ts';
-import type { Homes } from '../measure/homes.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import type { Homes } from '../pass/homes.ts';
 import {
   Coordinator,
   type CoordinatorParts,

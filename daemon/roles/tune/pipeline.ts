@@ -14,7 +14,7 @@ import { STEP_PASSES } from '../../core/tune/estimate.ts';
 import { placeLayers, type TuningMachine, type TuningStage } from '../../core/tune/placement.ts';
 import { factorSpan, forTraining, type LayerRange } from '../../core/tune/tuned-model.ts';
 import { BATCH_CHUNKS } from '../../core/tune/tuning-text.ts';
-import type { MeasurePorts } from '../measure/prepare-measure.ts';
+import type { MeasurePorts } from '../pass/prepare-measure.ts';
 import { isWorking, LOCAL_PEER } from '../shared/offers.ts';
 import {
   type ChunkJob,

@@ -15,7 +15,7 @@ import type { TuningMachine, TuningStage } from '../../core/tune/placement.ts';
 import { rangeSizes, type TunedModel } from '../../core/tune/tuned-model.ts';
 import type { Network, Source } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
-import type { MeasurePorts, Prepared } from '../measure/prepare-measure.ts';
+import type { MeasurePorts, Prepared } from '../pass/prepare-measure.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { partOf } from '../shared/machines.ts';
 import { type ChunkJob, type ForwardResult, joinFloats, type TunedLayers } from './layer-stack.ts';

@@ -3,7 +3,7 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { TuneRequest } from '../../../proto/requests/requests.ts';
 import type { TuningTools } from '../../ports/tuning.ts';
-import type { MeasurePorts } from '../measure/prepare-measure.ts';
+import type { MeasurePorts } from '../pass/prepare-measure.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import type { Scored } from '../score/pass.ts';
 

@@ -9,10 +9,10 @@ import type { TuningText } from '../../core/tune/tuning-text.ts';
 import type { Source, WeightPiece } from '../../ports/index.ts';
 import type { TuningKernels } from '../../ports/tuning.ts';
 import { assert } from '../../util/assert.ts';
-import { InputEmbeddings } from '../measure/input-embeddings.ts';
-import type { Prepared } from '../measure/prepare-measure.ts';
+import type { Prepared } from '../pass/prepare-measure.ts';
 import type { Reference } from '../score/reference.ts';
 import type { Progress } from '../shared/progress.ts';
+import { InputEmbeddings } from '../stage/input-embeddings.ts';
 import { joinFloats, LayerStack } from './layer-stack.ts';
 import type { TunePorts } from './tune-ports.ts';
 

@@ -37,7 +37,6 @@ import { checkQuantizing } from '../../core/release/verify/contracts.ts';
 import type { Clock, Kernels, Source } from '../../ports/index.ts';
 import type { FolderEntry, ReleaseFolder } from '../../ports/release.ts';
 import { assert } from '../../util/assert.ts';
-import { findLocked, type GramPorts } from '../measure/gram-store.ts';
 import { type HubPorts, openPlace, readRepositoryRecord } from '../release/hub-release.ts';
 import { countRebuilders } from '../release/rebuilders.ts';
 import {
@@ -51,6 +50,7 @@ import { readRemoteOutputs } from '../release/remote-outputs.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { findLocked, type GramPorts } from '../sums/gram-store.ts';
 import { readEarlierLocks } from './earlier-locks.ts';
 import { type PlannedAgain, type PlanPorts, planAgain, refuseOtherTypes } from './plan-again.ts';
 import { spotCheck } from './spot-check.ts';

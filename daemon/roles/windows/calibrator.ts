@@ -7,15 +7,15 @@
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
-import type { Homes } from '../measure/homes.ts';
+import type { Homes } from '../pass/homes.ts';
 import {
   findMeasured,
   type Measured,
   measure,
   type OpenedMeasurement,
   type Reused,
-} from '../measure/measure.ts';
-import { localFetching, type Measuring, type Prepared } from '../measure/prepare-measure.ts';
+} from '../pass/measure.ts';
+import { localFetching, type Measuring, type Prepared } from '../pass/prepare-measure.ts';
 import type { WindowTask } from './sweep.ts';
 import { WindowedPass } from './windowed-pass.ts';
 

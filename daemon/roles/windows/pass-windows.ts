@@ -4,7 +4,7 @@ import type { PassSpec } from '../../core/run/passes.ts';
 import { choosePassWindows } from '../../core/run/strategy.ts';
 import type { Clock, DiskSpace, Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import type { MeasureContext } from '../measure/prepare-measure.ts';
+import type { MeasureContext } from '../pass/prepare-measure.ts';
 import type { Offer } from '../shared/offers.ts';
 import { storedWindows } from './stored-source.ts';
 import { cutWindows, listWeightFiles } from './weight-files.ts';

@@ -21,7 +21,7 @@ import type {
   RemoteFiles,
   Source,
 } from '../../ports/index.ts';
-import type { Homes } from '../measure/homes.ts';
+import type { Homes } from '../pass/homes.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { pullSlice } from '../proof/fragment-slices.ts';
 

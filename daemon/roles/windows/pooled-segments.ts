@@ -23,7 +23,7 @@ import type {
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { allEnded } from '../../util/task-group.ts';
-import type { Homes } from '../measure/homes.ts';
+import type { Homes } from '../pass/homes.ts';
 import {
   continueHash,
   type LocalHasher,

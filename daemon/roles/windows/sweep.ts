@@ -11,7 +11,7 @@
 
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { Load } from '../../core/schedule/task-costs.ts';
-import type { Homes } from '../measure/homes.ts';
+import type { Homes } from '../pass/homes.ts';
 import { singleWindow, type WindowRunner, type Windows } from './windows.ts';
 
 /** Each task records its progress, so a crash costs only the windows that are running. */

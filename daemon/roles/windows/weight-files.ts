@@ -6,7 +6,7 @@ import type { Forward } from '../../core/models/forward.ts';
 import { type LayerWindow, type LocateRange, smallestWindows } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
-import { measuredOf } from '../measure/measure-source.ts';
+import { measuredOf } from '../pass/measure-source.ts';
 
 export function findWeightSource(source: Source): Source {
   return source.merged?.base ?? source;

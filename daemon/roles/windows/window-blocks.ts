@@ -21,12 +21,12 @@ import { type Load, weightWork } from '../../core/schedule/task-costs.ts';
 import type { Clock, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { inTurns } from '../../util/in-turns.ts';
-import type { GramStore } from '../measure/gram-store.ts';
-import type { Homes } from '../measure/homes.ts';
 import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
+import type { Homes } from '../pass/homes.ts';
 import { Coordinator, type RunCoordination } from '../quantize/coordinator.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { Progress } from '../shared/progress.ts';
+import type { GramStore } from '../sums/gram-store.ts';
 import { OutputPart } from './output-part.ts';
 import type { WindowTask } from './sweep.ts';
 

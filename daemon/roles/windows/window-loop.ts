@@ -7,7 +7,7 @@
  *   blocks:                 │ window 0             │      │ window 1             │
  */
 
-import type { Measured, Reused } from '../measure/measure.ts';
+import type { Measured, Reused } from '../pass/measure.ts';
 import { BadChunks, type Calibrator } from './calibrator.ts';
 import {
   endWindow,

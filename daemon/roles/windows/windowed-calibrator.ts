@@ -19,22 +19,7 @@ import { assert } from '../../util/assert.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { once } from '../../util/once.ts';
-import {
-  dropChecked,
-  findChecked,
-  findFinished,
-  isMatrixEvent,
-  keepChecked,
-  keepFinished,
-} from '../measure/finished-matrices.ts';
-import {
-  findGram,
-  type GramStore,
-  GramWriter,
-  gramId,
-  gramStoreOf,
-} from '../measure/gram-store.ts';
-import type { Homes } from '../measure/homes.ts';
+import type { Homes } from '../pass/homes.ts';
 import {
   addVisits,
   type Measured,
@@ -43,13 +28,22 @@ import {
   type PassResult,
   type Reused,
   sharesEvents,
-} from '../measure/measure.ts';
-import { measureFaults } from '../measure/measure-faults.ts';
-import { PagedSums } from '../measure/paged-sums.ts';
-import type { Measuring } from '../measure/prepare-measure.ts';
+} from '../pass/measure.ts';
+import { measureFaults } from '../pass/measure-faults.ts';
+import type { Measuring } from '../pass/prepare-measure.ts';
 import { addSums } from '../shared/add-sums.ts';
 import { addShares } from '../shared/machines.ts';
 import { RemoteGram } from '../shared/remote-gram.ts';
+import {
+  dropChecked,
+  findChecked,
+  findFinished,
+  isMatrixEvent,
+  keepChecked,
+  keepFinished,
+} from '../sums/finished-matrices.ts';
+import { findGram, type GramStore, GramWriter, gramId, gramStoreOf } from '../sums/gram-store.ts';
+import { PagedSums } from '../sums/paged-sums.ts';
 import {
   type BadChunks,
   type CalibrationTask,

@@ -11,14 +11,10 @@ import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { Waiters } from '../../util/waiters.ts';
-import type { Homes } from '../measure/homes.ts';
-import { type PassResult, runPass } from '../measure/measure.ts';
-import type {
-  MeasureContext,
-  MeasurePorts,
-  Measuring,
-  PassWindow,
-} from '../measure/prepare-measure.ts';
+import type { Homes } from '../pass/homes.ts';
+import { type PassResult, runPass } from '../pass/measure.ts';
+import type { MeasureContext, MeasurePorts, Measuring } from '../pass/prepare-measure.ts';
+import type { PassWindow } from '../stage/stage-io.ts';
 import { CheckedFiles } from './checked-files.ts';
 
 const BOUNDARY = 'boundary';

@@ -3,7 +3,7 @@
  *
  *   sums of a group ──▶ added to those of the groups before ──▶ listed ──▶ finished for refining here
  *
- * They survive a restart of either machine. Read next: measure/held-sums.ts, the other end.
+ * They survive a restart of either machine. Read next: pass/held-sums.ts, the other end.
  */
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
@@ -15,9 +15,9 @@ import { groupSet } from '../../core/importance/group-set.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import type { DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { writeGram } from '../measure/gram-store.ts';
-import type { SumsOf } from '../measure/sums-intake.ts';
-import { SumsStore } from '../measure/sums-store.ts';
+import type { SumsOf } from '../pass/sums-intake.ts';
+import { writeGram } from '../sums/gram-store.ts';
+import { SumsStore } from '../sums/sums-store.ts';
 
 interface HomeSumsPorts {
   readonly store: FragmentStore;

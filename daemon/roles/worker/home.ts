@@ -4,7 +4,7 @@
  *   leases ──▶ keep ──▶ the store ──▶ blocksOf ──▶ a pass through the output, which is on another machine
  *
  * Only what this process has written or checked counts, so a file that a crash has torn is never used. Read
- * next: measure/homes.ts, the other end.
+ * next: pass/homes.ts, the other end.
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';

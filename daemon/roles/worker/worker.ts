@@ -1,7 +1,7 @@
 /**
  * Implements the methods that coordinators call on this machine, and serves the resulting blobs.
  *
- *   lease ──▶ run-lease.ts      stage ──▶ measure/stage.ts      list-sums ──▶ home-sums.ts      assemble, write, seal ──▶ outputs.ts
+ *   lease ──▶ run-lease.ts      stage ──▶ stage/stage.ts      list-sums ──▶ home-sums.ts      assemble, write, seal ──▶ outputs.ts
  *
  * What the calls of a run share stays in memory until the last of them has ended.
  */
@@ -25,12 +25,12 @@ import { OF_SOURCE, type Pass, passOf, sourcePassOf } from '../../core/score/pas
 import type { Kernels, Methods, Work } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
-import { BlobStore } from '../measure/blob-store.ts';
-import { Stage, type StagePorts, type Variant } from '../measure/stage.ts';
 import { readSlice } from '../proof/fragment-slices.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/retry.ts';
+import { BlobStore } from '../stage/blob-store.ts';
+import { Stage, type StagePorts, type Variant } from '../stage/stage.ts';
 import { downloadPieces } from './download-pieces.ts';
 import { FetchedWeights } from './fetched-weights.ts';
 import { Home } from './home.ts';

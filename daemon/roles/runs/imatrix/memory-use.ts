@@ -8,15 +8,15 @@ import type { MeasuredModel } from '../../../core/models/forward/measured-model.
 import { ROW_GROUP_BYTES_MAX } from '../../../core/models/row-groups.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
 import type { RunSpec } from '../../../core/run/run-spec.ts';
-import { notEnoughMemory } from '../../measure/measure-faults.ts';
-import { stageRegisters } from '../../measure/stage-io.ts';
+import { countLocalLeases, countRemoteLeases, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
+import { notEnoughMemory } from '../../stage/faults.ts';
+import { stageRegisters } from '../../stage/stage-io.ts';
 import {
   type LeastSizes,
   leastUbatchBytes,
   mostUbatchBytes,
   passMemory,
-} from '../../measure/ubatch-plan.ts';
-import { countLocalLeases, countRemoteLeases, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
+} from '../../stage/ubatch-plan.ts';
 import type { RunPorts } from '../run-ports.ts';
 
 interface StageSize {

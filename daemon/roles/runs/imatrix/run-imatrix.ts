@@ -11,9 +11,9 @@ import type { OutputsRequest } from '../../../core/run/outputs.ts';
 import type { DescribedSource } from '../../inputs/describe-source.ts';
 import type { OpenedCalibration } from '../../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../../inputs/open-imatrix.ts';
-import type { GramStore } from '../../measure/gram-store.ts';
-import { type Measured, nameTexts } from '../../measure/measure.ts';
-import { unmeasuredMatrix } from '../../measure/measure-source.ts';
+import { type Measured, nameTexts } from '../../pass/measure.ts';
+import { unmeasuredMatrix } from '../../pass/measure-source.ts';
+import type { GramStore } from '../../sums/gram-store.ts';
 import type { RunPorts } from '../run-ports.ts';
 
 export interface Imatrix {

@@ -9,8 +9,8 @@ import { largestSums } from '../../../core/run/disk-use.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
 import { longestPass, type RunSpec } from '../../../core/run/run-spec.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
-import { LEASES_AT_A_TIME, leastUbatchBytes, planUbatches } from '../../measure/ubatch-plan.ts';
 import { GRAM_CACHE_BYTES } from '../../shared/gram-cache.ts';
+import { LEASES_AT_A_TIME, leastUbatchBytes, planUbatches } from '../../stage/ubatch-plan.ts';
 import { residentPart, sizeStage } from '../imatrix/memory-use.ts';
 import type { RunPorts } from '../run-ports.ts';
 
@@ -62,7 +62,7 @@ function passBytes(
   const { positions, layers } = pass.model;
   const stage = { from: 0, to: layers.length, chunks: pass.chunks, threads: kernels.info.threads };
   const sizes = sizeStage(residentPart(pass.model, skipsSums), stage);
-  const { waveChunks, scratchBytes } = planUbatches({
+  const { ubatchChunks, scratchBytes } = planUbatches({
     ...sizes,
     positions,
     memoryBytes: offer.memoryBytes,
@@ -70,7 +70,7 @@ function passBytes(
     memoryBytesMax: Math.max(memoryBytesMax, leastUbatchBytes(sizes)),
     ubatchChunksMax: GROUP_CHUNKS,
   });
-  const chunks = Math.min(pass.chunks, LEASES_AT_A_TIME * waveChunks);
+  const chunks = Math.min(pass.chunks, LEASES_AT_A_TIME * ubatchChunks);
   const groups = Math.min(LEASES_AT_A_TIME, Math.ceil(pass.chunks / GROUP_CHUNKS));
   return (
     chunks * sizes.stateBytes + scratchBytes + (groups + FINISHED_SUMS) * sizes.sumsBytesLargest

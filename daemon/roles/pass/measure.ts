@@ -50,8 +50,8 @@ import {
   finishedId,
   isMatrixEvent,
   keepFinished,
-} from './finished-matrices.ts';
-import { findGram, type GramStore, GramWriter, gramId } from './gram-store.ts';
+} from '../sums/finished-matrices.ts';
+import { findGram, type GramStore, GramWriter, gramId } from '../sums/gram-store.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
   type MeasureContext,

@@ -51,7 +51,7 @@ export interface StageTask {
   /** Layers whose sums are needed. */
   readonly collect: ReadonlySet<number>;
   /** The most chunks of a micro-batch; 0 for no limit. */
-  readonly waveChunks: number;
+  readonly ubatchChunks: number;
   /** As in StageLease. Without it a micro-batch has all chunks if it can: only then `reached` is called. */
   readonly ubatchHint?: number | undefined;
   /** As in StageLease. */
@@ -171,8 +171,8 @@ export class StageRunner {
     let kept: Promise<void> = Promise.resolve();
     const stage = await this.#prepare(task, io, both, (error) => failed.abort(error));
     try {
-      for (let at = 0; at < task.chunks.length; at += stage.plan.waveChunks) {
-        const chunks = task.chunks.slice(at, at + stage.plan.waveChunks);
+      for (let at = 0; at < task.chunks.length; at += stage.plan.ubatchChunks) {
+        const chunks = task.chunks.slice(at, at + stage.plan.ubatchChunks);
         await this.#enter(stage);
         if (stage.bad.size > 0) {
           this.#leave(stage);
@@ -214,7 +214,7 @@ export class StageRunner {
     const { model, memoryBytes, memoryBytesMax = memoryBytes } = this.#parts;
     if (from + prepared.length === to) return 0;
     const bytes = EARLY_SHARE * Math.min(memoryBytes, memoryBytesMax - memoryBytes);
-    return Math.floor(bytes / (plan.waveChunks * stateBytes(registers, model.positions)));
+    return Math.floor(bytes / (plan.ubatchChunks * stateBytes(registers, model.positions)));
   }
 
   #leave(stage: Stage): void {
@@ -280,7 +280,7 @@ export class StageRunner {
       spareBytes: Math.min(memoryBytesMax - memoryBytes, cacheBytes - weights),
       // Each micro-batch reads the weights that memory does not hold.
       hint: weights > cacheBytes ? undefined : task.ubatchHint,
-      ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
+      ubatchChunksMax: task.ubatchChunks === 0 ? task.chunks.length : task.ubatchChunks,
     });
   }
 
@@ -340,7 +340,7 @@ export class StageRunner {
     const { positions } = this.#parts.model;
     return registers.map(({ register, width }) => {
       const whole = ubatch.state.get(register);
-      assert(whole !== undefined, `the wave has a register ${register}`);
+      assert(whole !== undefined, `the micro-batch has a register ${register}`);
       const numbers = positions * width;
       return whole.subarray(at * numbers, (at + count) * numbers);
     });

@@ -43,7 +43,7 @@ class Stages {
       to: 1,
       chunks,
       collect: new Set<number>(),
-      waveChunks: 1,
+      ubatchChunks: 1,
       layer: async () => {
         return {
           scratchBytes: () => 1,
@@ -215,7 +215,7 @@ function startEarly(memoryBytesMax: number | undefined) {
   } as unknown as StageRunnerParts);
   const readState: StageIo['readState'] = async (_, chunk, [into]) => void into?.fill(chunk);
   const result = runner.run(
-    { from: 0, to: 2, chunks: [0, 1, 2], collect: new Set(), waveChunks: 1, rank: 0, layer },
+    { from: 0, to: 2, chunks: [0, 1, 2], collect: new Set(), ubatchChunks: 1, rank: 0, layer },
     { readState, passed: () => undefined } as unknown as StageIo,
     new AbortController().signal,
   );

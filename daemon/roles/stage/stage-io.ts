@@ -43,6 +43,19 @@ export interface StageIo {
   keepSums(layer: number, sums: Uint8Array): Promise<void>;
 }
 
+/** The layers [from, to) of a pass, which start and end at activations on the coordinator's disk. */
+export interface PassWindow {
+  readonly from: number;
+  readonly to: number;
+  /** Resolves when the window before it has stored a chunk's activations, and rejects if that window fails. */
+  awaitInput(chunk: number): Promise<void>;
+  /** The activations before `from`, unless that is the first layer. */
+  readInput(chunk: number, into: Uint8Array): Promise<unknown>;
+  /** The activations before `to`, unless that is the end. */
+  writeOutput(chunk: number, state: Uint8Array): Promise<void>;
+  hasOutput(chunk: number): boolean;
+}
+
 /** The same memory as bytes. */
 export function bytesOfNumbers(numbers: Float32Array): Uint8Array {
   return new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);

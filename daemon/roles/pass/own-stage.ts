@@ -11,11 +11,11 @@ import { assert } from '../../util/assert.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { guardMappedWeights, mapPiece } from '../shared/mapped-weights.ts';
-import { BlobStore } from './blob-store.ts';
-import { InputEmbeddings } from './input-embeddings.ts';
+import { BlobStore } from '../stage/blob-store.ts';
+import { InputEmbeddings } from '../stage/input-embeddings.ts';
+import { type PassInput, Stage, type Variant } from '../stage/stage.ts';
+import { gather } from '../stage/stage-io.ts';
 import { chunkOf, type MeasurePorts, type Measuring, type PassedModel } from './prepare-measure.ts';
-import { type PassInput, Stage, type Variant } from './stage.ts';
-import { gather } from './stage-io.ts';
 import type { SumsOf } from './sums-intake.ts';
 
 export interface OwnStage {

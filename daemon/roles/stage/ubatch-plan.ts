@@ -8,7 +8,7 @@
  */
 
 import type { Memory } from '../../core/run/disk-use.ts';
-import { notEnoughMemory } from './measure-faults.ts';
+import { notEnoughMemory } from './faults.ts';
 
 export interface UbatchSizes {
   /** Chunks of the lease. */
@@ -35,7 +35,7 @@ export interface UbatchSizes {
 }
 
 export interface UbatchPlan {
-  readonly waveChunks: number;
+  readonly ubatchChunks: number;
   readonly sliceChunks: number;
   readonly scratchBytes: number;
 }
@@ -70,7 +70,7 @@ export function planUbatches(offered: UbatchSizes): UbatchPlan {
   );
   const ubatchMax = Math.max(1, Math.min(chunks, ubatchChunksMax));
   const planOf = (ubatch: number, slice: number): UbatchPlan => {
-    return { waveChunks: ubatch, sliceChunks: slice, scratchBytes: sizes.scratchBytes(slice) };
+    return { ubatchChunks: ubatch, sliceChunks: slice, scratchBytes: sizes.scratchBytes(slice) };
   };
   const hinted = Math.min(hint ?? 0, sliceMax);
   if (hinted > 0 && neededBytes(sizes, hinted, hinted) <= memoryBytes + spareBytes)
@@ -90,7 +90,7 @@ export function planGpuUbatches(offered: UbatchSizes): UbatchPlan {
     ...offered,
     scratchBytes: (chunks) => scratchBytes(Math.min(chunks, repeated)),
   });
-  return { ...plan, sliceChunks: plan.waveChunks };
+  return { ...plan, sliceChunks: plan.ubatchChunks };
 }
 
 /** A large layer gets the usual amount on top of its minimum, so that slices can have several chunks. */

@@ -9,8 +9,8 @@ import { madeStatistics, madeModel as model } from '../../../cluster-tests/forwa
 import { sumsKernels } from '../../../cluster-tests/reference/finish-gram.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { DurableFiles } from '../../ports/index.ts';
+import { SumsStore } from '../sums/sums-store.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
-import { SumsStore } from './sums-store.ts';
 
 const sha256 = async (bytes: Uint8Array): Promise<Uint8Array> =>
   createHash('sha256').update(bytes).digest();

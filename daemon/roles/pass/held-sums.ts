@@ -22,9 +22,9 @@ import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { Machine } from '../shared/machines.ts';
 import { pullChecked, retry } from '../shared/retry.ts';
+import { isSame, leftOutOf } from '../sums/sums-store.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
 import type { SumsOf } from './sums-intake.ts';
-import { isSame, leftOutOf } from './sums-store.ts';
 
 type Holder = Pick<Machine<StageLease>, 'peer' | 'gone'>;
 

@@ -42,8 +42,7 @@ import { LOCAL_PEER } from '../shared/offers.ts';
 import type { BlobStore, KeptBlob } from './blob-store.ts';
 import { BegunGroups, type BegunPorts, type GroupTask } from './group-checkpoints.ts';
 import type { InputEmbeddings } from './input-embeddings.ts';
-import type { PassWindow } from './prepare-measure.ts';
-import { gather, readInto, type StageIo, scatter } from './stage-io.ts';
+import { gather, type PassWindow, readInto, type StageIo, scatter } from './stage-io.ts';
 import { StageRunner } from './stage-runner.ts';
 
 export interface StagePorts extends BegunPorts {

@@ -9,12 +9,12 @@ import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { BlobProvider, Clock, Network } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { partOf } from '../shared/machines.ts';
+import { gather } from '../stage/stage-io.ts';
 import type { Homes } from './homes.ts';
 import { LayerFragments } from './layer-fragments.ts';
 import type { OwnStage } from './own-stage.ts';
 import type { PassLeases } from './pass-leases.ts';
 import { chunkOf, type Measuring } from './prepare-measure.ts';
-import { gather } from './stage-io.ts';
 
 interface MeasureBlobsParts extends Pick<OwnStage, 'embedding' | 'input' | 'kept'> {
   readonly of: Measuring;

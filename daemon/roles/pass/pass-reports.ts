@@ -61,8 +61,8 @@ export function measureSnapshot(of: Measuring, leases: PassLeases, machines: See
         (a, b) => a - b,
       );
       const hint = leases.ubatchHint;
-      const waveChunks = Math.min(of.options.waveChunks ?? GROUP_CHUNKS, hint ?? GROUP_CHUNKS);
-      return pipelineShare({ chunks, waveChunks, layers, starts });
+      const ubatchChunks = Math.min(of.options.waveChunks ?? GROUP_CHUNKS, hint ?? GROUP_CHUNKS);
+      return pipelineShare({ chunks, ubatchChunks, layers, starts });
     },
     stuck: () => {
       const here = [...machines.here.values()];

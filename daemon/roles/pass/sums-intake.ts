@@ -13,9 +13,9 @@ import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { retry } from '../shared/retry.ts';
+import { isSame } from '../sums/sums-store.ts';
 import { measureFaults } from './measure-faults.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
-import { isSame } from './sums-store.ts';
 
 export type SumsOf = Pick<SumsHeld, 'layer' | 'group' | 'leftOut'>;
 

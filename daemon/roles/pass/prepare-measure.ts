@@ -47,12 +47,13 @@ import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Quarantine } from '../proof/quarantine.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
+import type { PassWindow } from '../stage/stage-io.ts';
+import { isRunOn, openMeasuredChains, settleSums } from '../sums/measure-origin.ts';
+import type { PagedSums } from '../sums/paged-sums.ts';
+import { dropOtherSums, sumsId } from '../sums/sums-folders.ts';
+import { SumsStore } from '../sums/sums-store.ts';
 import type { Homes } from './homes.ts';
 import { measureFaults } from './measure-faults.ts';
-import { isRunOn, openMeasuredChains, settleSums } from './measure-origin.ts';
-import type { PagedSums } from './paged-sums.ts';
-import { dropOtherSums, sumsId } from './sums-folders.ts';
-import { SumsStore } from './sums-store.ts';
 
 /** What a daemon needs to measure, for its own runs and those of others. */
 export interface MeasureTools extends UndoPorts {
@@ -173,19 +174,6 @@ export interface Measuring extends Prepared, Fetching, Pick<MeasureRequest, 'kee
   readonly window?: PassWindow | undefined;
   /** Set if sums are added up at once, in place of `store`. Then this machine runs the pass alone. */
   readonly paged?: PagedSums | undefined;
-}
-
-/** The layers [from, to) of a pass, which start and end at activations on the coordinator's disk. */
-export interface PassWindow {
-  readonly from: number;
-  readonly to: number;
-  /** Resolves when the window before it has stored a chunk's activations, and rejects if that window fails. */
-  awaitInput(chunk: number): Promise<void>;
-  /** The activations before `from`, unless that is the first layer. */
-  readInput(chunk: number, into: Uint8Array): Promise<unknown>;
-  /** The activations before `to`, unless that is the end. */
-  writeOutput(chunk: number, state: Uint8Array): Promise<void>;
-  hasOutput(chunk: number): boolean;
 }
 
 /** The layers that a pass runs now. */

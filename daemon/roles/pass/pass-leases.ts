@@ -111,7 +111,7 @@ export class PassLeases {
     return {
       ...{ kind: 'stage', run, group, from: 0, to: model.layers.length, origin: chains?.origin },
       ...{ collect: resultLayers(model), leftOut: [], inputs: [], leavesState: false },
-      ...{ waveChunks: 0, sumsStored: 0, home: this.#home, variant, description },
+      ...{ ubatchChunks: 0, sumsStored: 0, home: this.#home, variant, description },
       chunks: Array.from({ length }, (_, at) => group * GROUP_CHUNKS + at),
       period: variants.length > 1 || model.probes ? this.#period : undefined,
       descriptionBytes: passed.description.length,
@@ -132,7 +132,7 @@ export class PassLeases {
     return {
       ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: hint, rank: this.#rank },
       chunks: whole.chunks.filter((chunk) => !leftOut.includes(chunk)),
-      waveChunks: this.#of.options.waveChunks ?? 0,
+      ubatchChunks: this.#of.options.waveChunks ?? 0,
       keepsSums: isAlone && this.keepers.has(peer),
     };
   }

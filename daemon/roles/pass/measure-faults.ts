@@ -1,20 +1,9 @@
 /** Faults of computing the importance matrix. */
 
-import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
-import { sizeText } from '../../../proto/sizes.ts';
 
 export const measureFaults = {
-  notEnoughMemory: {
-    code: 'QD-5301',
-    areas: ['machine'],
-    exit: exitCodes.environment,
-    what: 'not enough memory to run one chunk through a layer',
-    remedies: [
-      inTerminal('offer more memory with --ram, or use shorter chunks (--ctx 256)'),
-      remedies.addMachine,
-    ],
-  },
   weightsMissing: {
     code: 'QD-5302',
     areas: ['cluster'],
@@ -67,18 +56,3 @@ export const measureFaults = {
     ],
   },
 } as const satisfies Record<string, FaultKind>;
-
-const MIB = 2 ** 20;
-
-/** Its hint names a value of `--ram` that is enough. */
-export function notEnoughMemory(bytes: {
-  readonly positions: number;
-  readonly needed: number;
-  readonly limit: number;
-}): FaultError {
-  const { positions, needed, limit } = bytes;
-  return new FaultError(measureFaults.notEnoughMemory, {
-    why: `a chunk of ${positions} tokens needs ${sizeText(needed)}, but the limit is ${sizeText(limit)}`,
-    hint: `add --ram ${Math.ceil(needed / MIB)}MiB (to quantd up or join, if one is running), or use a machine that has this much memory`,
-  });
-}

@@ -43,12 +43,12 @@ test('a plan stays within the memory limit, and is refused only if it cannot fit
   await fc.assert(
     fc.property(anySizes, (sizes) => {
       try {
-        const { waveChunks, sliceChunks, scratchBytes } = planUbatches(sizes);
+        const { ubatchChunks, sliceChunks, scratchBytes } = planUbatches(sizes);
         expect(sliceChunks).toBeGreaterThanOrEqual(1);
-        expect(sliceChunks).toBeLessThanOrEqual(waveChunks);
-        expect(waveChunks).toBeLessThanOrEqual(Math.min(sizes.chunks, sizes.ubatchChunksMax));
+        expect(sliceChunks).toBeLessThanOrEqual(ubatchChunks);
+        expect(ubatchChunks).toBeLessThanOrEqual(Math.min(sizes.chunks, sizes.ubatchChunksMax));
         expect(scratchBytes).toBe(sizes.scratchBytes(sliceChunks));
-        expect(heldBytes(sizes, waveChunks, sliceChunks)).toBeLessThanOrEqual(sizes.memoryBytes);
+        expect(heldBytes(sizes, ubatchChunks, sliceChunks)).toBeLessThanOrEqual(sizes.memoryBytes);
       } catch (error) {
         expect(error).toBeInstanceOf(FaultError);
         expect(heldBytes(sizes, 1, 1)).toBeGreaterThan(sizes.memoryBytes);
@@ -62,12 +62,12 @@ test('a micro-batch is a whole group, or the largest size that fits', () => {
     ...{ chunks: 16, positions: 512, stateBytes: MIB, scratchBytes: (n: number) => n * MIB },
     ...{ sumsBytesLargest: MIB, sumsBytes: 4 * MIB, memoryBytes: 200 * MIB, ubatchChunksMax: 16 },
   };
-  expect(planUbatches({ ...sizes, hint: 4 })).toMatchObject({ waveChunks: 4 });
+  expect(planUbatches({ ...sizes, hint: 4 })).toMatchObject({ ubatchChunks: 4 });
   // Smaller micro-batches would keep the sums of all layers open.
   expect(planUbatches({ ...sizes, hint: 4, sumsBytes: 100 * MIB })).toMatchObject({
-    waveChunks: 16,
+    ubatchChunks: 16,
   });
-  expect(planUbatches(sizes)).toMatchObject({ waveChunks: 16 });
+  expect(planUbatches(sizes)).toMatchObject({ ubatchChunks: 16 });
 });
 
 const largeLayer = {
@@ -103,8 +103,10 @@ test('three overlapping passes stay within --ram together', async () => {
         planUbatches({ ...sizes, ...passMemory(sizes, true), ubatchChunksMax: 16 });
       if (3 * leastUbatchBytes(sizes) > sizes.memoryBytes)
         return void expect(plan).toThrow(FaultError);
-      const { waveChunks, sliceChunks } = plan();
-      expect(3 * heldBytes(sizes, waveChunks, sliceChunks)).toBeLessThanOrEqual(sizes.memoryBytes);
+      const { ubatchChunks, sliceChunks } = plan();
+      expect(3 * heldBytes(sizes, ubatchChunks, sliceChunks)).toBeLessThanOrEqual(
+        sizes.memoryBytes,
+      );
     }),
   );
 });
