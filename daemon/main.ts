@@ -34,7 +34,7 @@ import { readTestOptions } from './adapters/gpu/card.ts';
 import { GpuJobs } from './adapters/gpu/gpu-jobs.ts';
 import { withGpuLayers } from './adapters/gpu/gpu-layers.ts';
 import { MachineGpu } from './adapters/gpu/machine-gpu.ts';
-import { type ForwardAddon, loadForward } from './adapters/native/forward.ts';
+import { type ForwardAddon, loadForward, loadScratchSizes } from './adapters/native/forward.ts';
 import { freeMemory } from './adapters/native/free-memory.ts';
 import { loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { loadSystemCalls } from './adapters/native/system.ts';
@@ -187,6 +187,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   });
   const forwardTools = {
     openForward,
+    sizeScratch: loadScratchSizes({ ...native, planRegisters }),
     openTuning: () => usage.timeTuning(forwardOpener(settings)()),
     multiplicationsPerSecond,
   };
@@ -394,7 +395,7 @@ function forwardOpener({ addonPath, threads, isa }: Settings) {
 async function measureTools(
   { dataDirectory, ramBytes, ramBytesMax, diskBytes = Number.POSITIVE_INFINITY }: Settings,
   hello: Hello | undefined,
-  forward: TuningTools & Pick<Tools, 'openForward' | 'multiplicationsPerSecond'>,
+  forward: TuningTools & Pick<Tools, 'openForward' | 'sizeScratch' | 'multiplicationsPerSecond'>,
 ): Promise<Tools> {
   const fragments = join(dataDirectory, 'leaves');
   return {

@@ -13,7 +13,7 @@ import { openDurableFolders } from '../../daemon/adapters/disk/durable-files.ts'
 import { DiskFragmentStore } from '../../daemon/adapters/disk/fragment-store.ts';
 import { LogFile } from '../../daemon/adapters/disk/log-file.ts';
 import { openRunRecords } from '../../daemon/adapters/disk/run-records.ts';
-import { loadForward } from '../../daemon/adapters/native/forward.ts';
+import { loadForward, loadScratchSizes } from '../../daemon/adapters/native/forward.ts';
 import { type Addon, loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
 import { openLimits } from '../../daemon/limits/machine-limits.ts';
@@ -91,6 +91,7 @@ beforeAll(async () => {
     records: await openRunRecords(at('data', 'runs')),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
+      sizeScratch: loadScratchSizes({ addonPath, planRegisters }),
       openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,
       measurements: {

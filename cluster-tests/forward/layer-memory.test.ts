@@ -1,12 +1,11 @@
 /**
  * Goal: a plan never promises that a layer fits where it does not.
- * Method: what the estimate says of every layer of the embedded models beside what the executor asks
- * for once it has the weights, for each instruction set of this CPU, micro-batches and threads.
+ * Method: the scratch of every layer of the embedded models without its weights, beside what the executor asks
+ * for once it has them, for each instruction set of this CPU, micro-batches and threads.
  */
 
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { scratchBytesMost } from '../../daemon/core/estimate/layer-memory.ts';
 import { withGram } from '../../daemon/core/models/forward/with-gram.ts';
 import { layerScratch, openKernels, openNative } from './native-model.ts';
 
@@ -18,44 +17,35 @@ const ubatches = [
   { chunks: 3, positions: 128 },
   { chunks: 16, positions: 512 },
 ];
-// Small models have small parts, of which each is rounded up.
-const ROUNDING_BYTES = 2 ** 20;
 
 const THREADS = 3;
 const best = openKernels();
 const { isas } = best;
 best.close();
 
-test.each(isas)(
-  "the estimate is a tight upper bound on a layer's memory use with %s",
-  async (isa) => {
-    const kernels = openKernels({ isa, threads: THREADS });
-    try {
-      for (const name of [
-        'tiny-gemma4',
-        'tiny-gemma4-e',
-        'published/qwen35-moe',
-        'published/gpt-oss',
-        'published/deepseek4',
-        'published/nemotron3',
-      ]) {
-        const model = await openNative(kernels, fixture(name));
-        const { layers, head } = model.forward;
-        const inIntegers = layers.slice(-1).flatMap((layer) => {
-          return (['I8', 'I16'] as const).map((precision) => ({ ...withGram(layer), precision }));
-        });
-        for (const layer of [...layers, head, ...inIntegers]) {
-          const asked = await layerScratch(model, layer, ubatches);
-          ubatches.forEach((ubatch, at) => {
-            const bytes = scratchBytesMost(layer, { ...ubatch, threads: THREADS });
-            expect(bytes).toBeGreaterThanOrEqual(asked[at] ?? 0);
-            const most = 1.5 * (asked[at] ?? 0) + THREADS * ROUNDING_BYTES;
-            expect(bytes).toBeLessThanOrEqual(most);
-          });
-        }
+test.each(isas)("a layer's scratch memory is known without its weights with %s", async (isa) => {
+  const kernels = openKernels({ isa, threads: THREADS });
+  try {
+    for (const name of [
+      'tiny-gemma4',
+      'tiny-gemma4-e',
+      'published/qwen35-moe',
+      'published/gpt-oss',
+      'published/deepseek4',
+      'published/nemotron3',
+    ]) {
+      const model = await openNative(kernels, fixture(name));
+      const { layers, head } = model.forward;
+      const inIntegers = layers.slice(-1).flatMap((layer) => {
+        return (['I8', 'I16'] as const).map((precision) => ({ ...withGram(layer), precision }));
+      });
+      for (const layer of [...layers, head, ...inIntegers]) {
+        const asked = await layerScratch(model, layer, ubatches);
+        const sizes = ubatches.map((ubatch) => ({ ...ubatch, threads: THREADS }));
+        expect(sizes.map((size) => kernels.sizeScratch(layer, size))).toEqual(asked);
       }
-    } finally {
-      kernels.close();
     }
-  },
-);
+  } finally {
+    kernels.close();
+  }
+});

@@ -7,6 +7,7 @@ import type { Source } from '../../daemon/ports/index.ts';
 import type { RunPorts } from '../../daemon/roles/runs/run-ports.ts';
 import { isSigned, kernelsOf, type Life, offerOf, type Plant } from './daemons.ts';
 import { type CoordinatorFiles, TEXT, TEXTS, unsupported } from './fakes/coordinator-files.ts';
+import { fakeScratchSizes } from './fakes/forward.ts';
 import type { Scenario } from './scenario.ts';
 import { sha256 } from './sha256.ts';
 
@@ -64,6 +65,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     openTemplate: () => ({ render: () => '', whyLlamaRefuses: () => undefined }),
     openTokenizer: unsupported,
     openForward: unsupported,
+    sizeScratch: fakeScratchSizes,
     readTable: unsupported,
     parseToml: unsupported,
     parseYaml: unsupported,

@@ -123,6 +123,16 @@ export interface PreparedLayer {
   close(): void;
 }
 
+export interface UbatchSize {
+  readonly chunks: number;
+  /** Tokens of a chunk. */
+  readonly positions: number;
+  readonly threads: number;
+}
+
+/** The `scratchBytes` that a layer will have on this CPU once it is prepared. It needs no weights. */
+export type SizeScratch = (layer: Layer, size: UbatchSize) => number;
+
 export interface ForwardOptions {
   /** By default all that the machine may use. */
   readonly threads?: number;
@@ -134,6 +144,7 @@ export interface ForwardOptions {
 export interface ForwardKernels {
   readonly isa: string;
   readonly threads: number;
+  readonly sizeScratch: SizeScratch;
   /** Whether a graphics card runs these layers. It takes a whole micro-batch, with the scratch of any one slice. */
   runsOnGpu?(layers: readonly Layer[]): Promise<boolean>;
   /**

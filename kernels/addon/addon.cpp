@@ -232,6 +232,7 @@ class Border : public Promising<Border> {
 Napi::Object Initialize(Napi::Env env, Napi::Object exports) {
   exports.Set("Kernels", Border::Define(env));
   exports.Set("ForwardKernels", ForwardBorder::Define(env));
+  exports.Set("openScratchSizes", Napi::Function::New<OpenScratchSizes>(env));
   ExportGpu(env, exports);
   ExportSystemCalls(env, exports);
   return exports;

@@ -17,6 +17,7 @@
 #include "contract/forward-self-test.h"
 #include "contract/integer-self-test.h"
 #include "system/stopwatch.h"
+#include "addon/system-calls.h"
 #include "contract/suite.h"
 #include "cpu/back-end.h"
 
@@ -331,6 +332,37 @@ class EmbedTask : public ForwardTask {
   LoadReply reply_;
 };
 
+// Without a name, the set that quantizes fastest. Null if this CPU cannot run it.
+const ForwardKernels* PickForwardOrBest(const std::string& isa) {
+  const Kernels* const best = PickKernels(nullptr);
+  return PickForward(isa.empty() && best != nullptr ? best->isa : isa.c_str());
+}
+
+// (layer, isa) ──▶ a function from {chunks, positions, threads} to ScratchBytes. It opens
+// no weights. Plans ask about a layer many times, so the layer is read only once.
+Napi::Value OpenScratchSizes(const Napi::CallbackInfo& call) {
+  const Napi::Env env = call.Env();
+  const auto layer = std::make_shared<PreparedLayer>();
+  if (const std::string wrong = ReadLayer(call[0], layer->spec); !wrong.empty()) {
+    return ThrowTypeError(env, wrong.c_str());
+  }
+  layer->loaded.weights = DescribeWeights(layer->spec);
+  const std::string isa = call[1].IsString() ? call[1].As<Napi::String>().Utf8Value() : "";
+  const ForwardKernels* const forward = PickForwardOrBest(isa);
+  if (forward == nullptr) return ThrowTypeError(env, "no kernels for this instruction set");
+  return Napi::Function::New(env, [layer, forward](const Napi::CallbackInfo& asked) -> Napi::Value {
+    Fields size(asked[0]);
+    const size_t chunks = size.Integer("chunks", kTokensMax);
+    const size_t positions = size.Integer("positions", kTokensMax);
+    const size_t threads = size.Integer("threads");
+    if (!size.fits || threads == 0 || chunks * positions == 0 || chunks * positions > kTokensMax) {
+      return ThrowTypeError(asked.Env(), "chunks, positions or threads is out of range");
+    }
+    const size_t bytes = ScratchBytes(*layer, *forward, threads, chunks, positions);
+    return Napi::Number::New(asked.Env(), static_cast<double>(bytes));
+  });
+}
+
 class ForwardBorder : public Promising<ForwardBorder> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -353,8 +385,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
     std::string isa;
     if (!ReadOptions(call[0], threads, isa)) return;
     tools_.kernels = PickKernels(nullptr);
-    if (isa.empty() && tools_.kernels != nullptr) isa = tools_.kernels->isa;
-    tools_.forward = PickForward(isa.c_str());
+    tools_.forward = PickForwardOrBest(isa);
     if (tools_.forward != nullptr) tools_.backward = PickBackward(*tools_.forward);
     if (tools_.backward == nullptr) {
       ThrowUnavailable(env, isa);

@@ -16,6 +16,7 @@ import type {
   Layer,
   LayerJob,
   PlacedWeight,
+  SizeScratch,
   Weight,
   WeightPiece,
 } from '../../../daemon/ports/index.ts';
@@ -48,6 +49,8 @@ interface FakeForwardParts {
   readonly isBad: (layer: Layer, chunk: number) => boolean;
 }
 
+export const fakeScratchSizes: SizeScratch = (_, { chunks, positions }) => 64 * chunks * positions;
+
 export function fakeForward({
   process,
   salt,
@@ -66,6 +69,7 @@ export function fakeForward({
   return {
     isa: 'scalar',
     threads: 1,
+    sizeScratch: fakeScratchSizes,
     prepareLayer: async (layer, weights, _, signal) => {
       signal?.throwIfAborted();
       // A mapped file stays readable when it is deleted.
@@ -74,7 +78,8 @@ export function fakeForward({
         signal?.throwIfAborted();
         const mixed = mixAll(mapped) ^ salt;
         return {
-          scratchBytes: (chunks, positions) => 64 * chunks * positions,
+          scratchBytes: (chunks, positions) =>
+            fakeScratchSizes(layer, { chunks, positions, threads: 1 }),
           run: (job) =>
             process.compute(chunkMs * job.chunks, 'run layer', () => ({
               bad: runLayer({ layer, weights: mixed ^ countOverwritten(weights) }, job, isBad),

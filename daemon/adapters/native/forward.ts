@@ -16,6 +16,8 @@ import type {
   PlacedWeight,
   PlanRegisters,
   RopeAngles,
+  SizeScratch,
+  UbatchSize,
   Weight,
   WeightPiece,
 } from '../../ports/index.ts';
@@ -96,6 +98,7 @@ export function loadForward({ planRegisters, ...options }: ForwardOptions): Forw
     isa,
     isas,
     threads,
+    sizeScratch: loadScratchSizes({ ...options, isa, planRegisters }),
     prepareLayer: async (layer, weights, tables, signal) => {
       const named = nameNumbers(layer, weights, planRegisters);
       const stored = await storeComputed(weights, { ...loading, signal });
@@ -127,6 +130,22 @@ export function loadForward({ planRegisters, ...options }: ForwardOptions): Forw
       }
     },
     close: () => native.close(),
+  };
+}
+
+/** Asks the executor, and starts no threads. */
+export function loadScratchSizes({
+  addonPath,
+  isa = process.env['QUANTD_ISA'],
+  planRegisters,
+}: Omit<ForwardOptions, 'threads'>): SizeScratch {
+  type Sizes = (size: UbatchSize) => number;
+  const open = fromAddon(addonPath, 'openScratchSizes') as (layer: object, isa?: string) => Sizes;
+  const opened = new WeakMap<Layer, Sizes>();
+  return (layer, size) => {
+    const sizes = opened.get(layer) ?? open(shapesOf(layer, 1, planRegisters), isa);
+    opened.set(layer, sizes);
+    return sizes(size);
   };
 }
 

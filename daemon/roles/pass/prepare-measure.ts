@@ -59,6 +59,7 @@ import { measureFaults } from './measure-faults.ts';
 export interface MeasureTools extends UndoPorts {
   /** Starts threads of its own at each call; the caller closes it. */
   readonly openForward: (options?: ForwardOptions) => ForwardKernels;
+  readonly sizeScratch: ForwardKernels['sizeScratch'];
   /** As Hello.multiplicationsPerSecond, for all threads that this machine's runs may use. */
   readonly multiplicationsPerSecond: () => Promise<number>;
   readonly measurements: DurableFolders;

@@ -396,7 +396,8 @@ async function timePass(
   return {
     layers,
     mayCut: (boundary) => model.boundaries[boundary] !== undefined,
-    stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
+    stageRam: (from, to, threads) =>
+      stageMemory(inMemory, { from, to, chunks, threads }, ports.sizeScratch),
     multiplicationsPerSecond: estimatePassSpeed(
       seconds === undefined ? LAYER_SHARE * speed : 1 / seconds,
       ports.kernels.info.threads,

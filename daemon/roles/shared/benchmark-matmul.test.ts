@@ -32,6 +32,7 @@ function kernelsOf(
   const kernels: ForwardKernels = {
     isa: 'scalar',
     threads: 2,
+    sizeScratch: () => 1,
     prepareLayer: async (_, weights) => {
       placed.push(...weights);
       return {

@@ -37,6 +37,7 @@ export function guardMappedWeights(kernels: ForwardKernels): ForwardKernels {
   return {
     isa: kernels.isa,
     threads: kernels.threads,
+    sizeScratch: kernels.sizeScratch,
     runsOnGpu: async (layers) => (await kernels.runsOnGpu?.(layers)) === true,
     embed: (table, ...job) => kernels.embed(table, ...job).finally(createUnchangedCheck([table])),
     prepareLayer: async (layer, weights, ...rest) => {

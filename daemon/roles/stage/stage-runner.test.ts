@@ -211,6 +211,7 @@ function startEarly(memoryBytesMax: number | undefined) {
   }));
   const runner = new StageRunner({
     ...{ model: { ...madeModel, layers }, memoryBytes: 1 << 28, memoryBytesMax, threads: 1 },
+    sizeScratch: () => 1,
     ...{ sourceBytes: () => 1, processor: new Semaphore(1), clock: { now: () => 0 } },
   } as unknown as StageRunnerParts);
   const readState: StageIo['readState'] = async (_, chunk, [into]) => void into?.fill(chunk);

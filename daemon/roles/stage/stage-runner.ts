@@ -9,7 +9,6 @@
  * computes.
  */
 
-import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
@@ -92,6 +91,7 @@ export interface StageRunnerParts {
   readonly sourceBytes: (layer: number) => number;
   readonly clock: Pick<Clock, 'now'>;
   readonly threads: number;
+  readonly sizeScratch: ForwardKernels['sizeScratch'];
   readonly runsOnGpu?: ForwardKernels['runsOnGpu'];
   /** Passes that overlap take turns at it. */
   readonly processor: Semaphore;
@@ -256,7 +256,7 @@ export class StageRunner {
     registers: readonly ActivationRegister[],
     isOnGpu: boolean,
   ): UbatchPlan {
-    const { model, cacheBytes, sourceBytes, threads } = this.#parts;
+    const { model, cacheBytes, sourceBytes, threads, sizeScratch } = this.#parts;
     const { memoryBytes, memoryBytesMax } = passMemory(this.#parts, task.rank !== undefined);
     const { positions } = model;
     const inMemory = io.pagedSums ? [] : [...task.collect];
@@ -271,7 +271,7 @@ export class StageRunner {
       scratchBytes: (chunks) =>
         Math.max(
           ...prepared.map((each) => each.scratchBytes(chunks, positions)),
-          ...missing.map((layer) => scratchBytesMost(layer, { chunks, positions, threads })),
+          ...missing.map((layer) => sizeScratch(layer, { chunks, positions, threads })),
         ),
       sumsBytesLargest: Math.max(0, ...sums),
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),

@@ -16,7 +16,6 @@ import type {
   StateBlob,
   SumsHeld,
 } from '../../../proto/peer/peer-messages.ts';
-import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
@@ -143,6 +142,7 @@ export class Stage {
       model,
       sourceBytes,
       threads: this.#kernels.threads,
+      sizeScratch: this.#kernels.sizeScratch,
       runsOnGpu: this.#kernels.runsOnGpu,
     });
   }
@@ -414,9 +414,9 @@ export class StageWeights {
     const isCached = this.#cacheBytes >= 0;
     this.#cacheBytes -= sourceBytesOf(sources);
     if (!isComputed && this.#mappings >= 0 && isCached) return await map();
-    const { threads } = this.#kernels;
+    const { threads, sizeScratch } = this.#kernels;
     return {
-      scratchBytes: (chunks, positions) => scratchBytesMost(layer, { chunks, positions, threads }),
+      scratchBytes: (chunks, positions) => sizeScratch(layer, { chunks, positions, threads }),
       run: async (...job) => {
         if (isComputed) return await (await this.#load(index, map)).run(...job);
         const mapped = await map();

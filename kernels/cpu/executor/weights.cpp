@@ -205,6 +205,18 @@ void WidenRows(const Kernels& kernels, const ForwardKernels& forward, const Stor
   }
 }
 
+LoadedWeight::LoadedWeight(const LayerSpec& layer, Index index) {
+  const WeightSpec& spec = layer.weights[index];
+  precision = PrecisionOf(layer, index);
+  const bool is_f32 = IsWidened(layer, index) || precision == Precision::kFloat ||
+                      (spec.IsCoded() && spec.type != WeightType::kBF16);
+  type = is_f32 ? WeightType::kF32 : spec.type;
+  columns = spec.columns;
+  row_bytes = columns * kFormats[FormatOf(type)].block_bytes;
+  input_block = spec.input_block;
+  probe_gain_ = spec.probe_gain;
+}
+
 size_t LoadedWeight::FindRun(const std::vector<Run>& runs, size_t row) {
   size_t low = 0;
   size_t high = runs.size();
@@ -243,7 +255,7 @@ class WeightLoader {
   LoadReply Load(Team& team, const std::atomic<bool>& stop) {
     reply_.file = files_.Map(layer_.weights, reply_.weight, reply_.piece);
     if (reply_.file.error != 0) return reply_;
-    into_.weights.resize(layer_.weights.size());
+    into_.weights = DescribeWeights(layer_);
     for (size_t i = 0; i < layer_.weights.size(); ++i) PlanWeight(i);
     for (size_t i = 0; i < kAheadWorkItems; ++i) AnnounceWorkItem(i);
     team.ForEach(work_items_.size(), stop,
@@ -270,14 +282,6 @@ class WeightLoader {
     const WeightSpec& spec = layer_.weights[index];
     LoadedWeight& loaded = into_.weights[index];
     const bool widens = IsWidened(layer_, static_cast<Index>(index));
-    loaded.precision = PrecisionOf(layer_, static_cast<Index>(index));
-    const bool is_f32 = widens || loaded.precision == Precision::kFloat ||
-                        (spec.IsCoded() && spec.type != WeightType::kBF16);
-    loaded.type = is_f32 ? WeightType::kF32 : spec.type;
-    loaded.probe_gain_ = spec.probe_gain;
-    loaded.columns = spec.columns;
-    loaded.input_block = spec.input_block;
-    loaded.row_bytes = spec.columns * kFormats[FormatOf(loaded.type)].block_bytes;
     loaded.kernels_ = &kernels_;
     loaded.forward_ = &forward_;
     if (widens) loaded.values_.resize(spec.rows * spec.matrices * spec.columns);
@@ -368,6 +372,12 @@ class WeightLoader {
   std::mutex mutex_;
   LoadReply reply_;
 };
+
+std::vector<LoadedWeight> DescribeWeights(const LayerSpec& layer) {
+  std::vector<LoadedWeight> weights;
+  for (Index index = 0; index < layer.weights.size(); ++index) weights.emplace_back(layer, index);
+  return weights;
+}
 
 LoadReply LoadWeights(const LayerSpec& layer, const Kernels& kernels, const ForwardKernels& forward,
                       Team& team, const std::atomic<bool>& stop, LoadedWeights& into) {

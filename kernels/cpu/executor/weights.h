@@ -23,6 +23,8 @@ namespace quantd {
 // A matrix whose rows are in few runs of memory; or a vector.
 class LoadedWeight {
  public:
+  LoadedWeight(const LayerSpec& layer, Index index);
+
   // How VisitRows gives its rows, and so which matmul kernels are used.
   WeightType type = WeightType::kF32;
   Precision precision = Precision::kFloat;
@@ -115,6 +117,9 @@ struct LoadedWeights {
     return true;
   }
 };
+
+// The weights without their rows, which is enough for ScratchBytes.
+std::vector<LoadedWeight> DescribeWeights(const LayerSpec& layer);
 
 // `layer` has passed CheckLayer. Of several errors, that of the first weight and its first element
 // is reported, whichever thread found it.

@@ -2,12 +2,12 @@
 
 import type { PeerId } from '../../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
-import { SCRATCH_EXCESS_MAX, scratchBytesMost } from '../../../core/estimate/layer-memory.ts';
 import { sumsBytes } from '../../../core/importance/statistics.ts';
 import type { MeasuredModel } from '../../../core/models/forward/measured-model.ts';
 import { ROW_GROUP_BYTES_MAX } from '../../../core/models/row-groups.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
 import type { RunSpec } from '../../../core/run/run-spec.ts';
+import type { SizeScratch } from '../../../ports/index.ts';
 import { countLocalLeases, countRemoteLeases, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
 import { notEnoughMemory } from '../../stage/faults.ts';
 import { stageRegisters } from '../../stage/stage-io.ts';
@@ -27,18 +27,19 @@ interface StageSize {
   readonly threads: number;
 }
 
-/**
- * The memory that is enough to run a stage: see stage-runner.ts.
- * @param scratchShare scales the scratch memory, which is an upper bound until the weights are loaded
- */
-export function stageMemory(model: MeasuredModel, stage: StageSize, scratchShare = 1): number {
-  return leastUbatchBytes(sizeStage(model, stage, scratchShare));
+/** The memory that is enough to run a stage: see stage-runner.ts. */
+export function stageMemory(
+  model: MeasuredModel,
+  stage: StageSize,
+  sizeScratch: SizeScratch,
+): number {
+  return leastUbatchBytes(sizeStage(model, stage, sizeScratch));
 }
 
 export function sizeStage(
   model: MeasuredModel,
   { from, to, chunks, threads }: StageSize,
-  scratchShare = 1,
+  sizeScratch: SizeScratch,
 ): LeastSizes {
   const { positions } = model;
   const indexes = Array.from({ length: to - from }, (_, at) => from + at);
@@ -46,13 +47,11 @@ export function sizeStage(
   const sums = indexes.map((index) => sumsBytes(model.statistics[index] ?? []));
   const layers = model.layers.slice(from, to);
   const scratchBytes = (count: number): number =>
-    Math.max(
-      ...layers.map((layer) => scratchBytesMost(layer, { chunks: count, positions, threads })),
-    );
+    Math.max(...layers.map((layer) => sizeScratch(layer, { chunks: count, positions, threads })));
   return {
     chunks: Math.min(GROUP_CHUNKS, chunks),
     stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
-    scratchBytes: (count) => Math.floor(scratchShare * scratchBytes(count)),
+    scratchBytes,
     sumsBytesLargest: Math.max(0, ...sums),
     sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
   };
@@ -75,12 +74,13 @@ export function requireMemory(pass: PassSpec, pagesSums: boolean, ports: RunPort
   // A short text may have a single chunk, and a worker a single thread.
   const fitsNowhere = model.layers.some((_, from) => {
     const smallest = { from, to: from + 1, chunks: 1, threads: 1 };
-    return stageMemory(model, smallest, 1 / SCRATCH_EXCESS_MAX) > limit;
+    return stageMemory(model, smallest, ports.sizeScratch) > limit;
   });
   if (!fitsNowhere) return;
   const { threads } = ports.kernels.info;
   const all = { from: 0, to: model.layers.length, chunks: pass.chunks, threads };
-  throw notEnoughMemory({ positions: model.positions, needed: stageMemory(model, all), limit });
+  const needed = stageMemory(model, all, ports.sizeScratch);
+  throw notEnoughMemory({ positions: model.positions, needed, limit });
 }
 
 /** An upper bound on the memory of the tasks that a machine quantizes at a time. */
@@ -90,7 +90,7 @@ function taskBytes({ expected }: RunSpec, leases: number): number {
 
 /** The machines on which each pass fits in its share of the memory, and the last one also beside the quantizers. */
 export function findOverlappingPeers(spec: RunSpec, ports: RunPorts): Set<PeerId> {
-  const { offer, memoryBytesMax, kernels } = ports;
+  const { offer, memoryBytesMax, kernels, sizeScratch } = ports;
   const workers = ports.network()?.peers().filter(isWorking) ?? [];
   const machines = workers.map(({ peer, hello: { threads, ramBytes, ramBytesMax } }) => {
     return { peer, threads, memoryBytes: ramBytes, memoryBytesMax: ramBytesMax };
@@ -109,7 +109,8 @@ export function findOverlappingPeers(spec: RunSpec, ports: RunPorts): Set<PeerId
     const leases = Math.max(countLocalLeases(threads), countRemoteLeases(threads));
     const quantizing = Math.min(memory.memoryBytes, taskBytes(spec, leases));
     const fits = ({ model, chunks }: PassSpec): boolean =>
-      stageMemory(model, { from: 0, to: model.layers.length, chunks, threads }) <= share;
+      stageMemory(model, { from: 0, to: model.layers.length, chunks, threads }, sizeScratch) <=
+      share;
     return (
       passes.every(fits) && share + quantizing <= (memory.memoryBytesMax ?? memory.memoryBytes)
     );
@@ -120,12 +121,16 @@ export function findOverlappingPeers(spec: RunSpec, ports: RunPorts): Set<PeerId
 /** Whether this machine has the memory to refine one window while it calibrates another. */
 export function canRefineInBackground(
   spec: RunSpec,
-  { offer, memoryBytesMax = offer.memoryBytes, kernels }: RunPorts,
+  { offer, memoryBytesMax = offer.memoryBytes, kernels, sizeScratch }: RunPorts,
 ): boolean {
   if (spec.passes.calibration === undefined) return false;
   const { model, chunks } = spec.passes.calibration;
   const { threads } = kernels.info;
-  const sizes = sizeStage(model, { from: 0, to: model.layers.length, chunks, threads });
+  const sizes = sizeStage(
+    model,
+    { from: 0, to: model.layers.length, chunks, threads },
+    sizeScratch,
+  );
   const calibrating = mostUbatchBytes(sizes, model.positions);
   const refining = Math.min(offer.memoryBytes, taskBytes(spec, countLocalLeases(threads)));
   // The total of the groups so far is in memory, and so are the finished Gram matrices of the earlier window.

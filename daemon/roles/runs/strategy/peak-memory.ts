@@ -17,7 +17,7 @@ import type { RunPorts } from '../run-ports.ts';
 interface MemoryInputs {
   readonly spec: RunSpec;
   readonly strategy: Strategy;
-  readonly ports: Pick<RunPorts, 'offer' | 'memoryBytesMax' | 'kernels'>;
+  readonly ports: Pick<RunPorts, 'offer' | 'memoryBytesMax' | 'kernels' | 'sizeScratch'>;
 }
 
 const MIB = 2 ** 20;
@@ -61,7 +61,7 @@ function passBytes(
   const { offer, memoryBytesMax = offer.memoryBytes, kernels } = ports;
   const { positions, layers } = pass.model;
   const stage = { from: 0, to: layers.length, chunks: pass.chunks, threads: kernels.info.threads };
-  const sizes = sizeStage(residentPart(pass.model, skipsSums), stage);
+  const sizes = sizeStage(residentPart(pass.model, skipsSums), stage, ports.sizeScratch);
   const { ubatchChunks, scratchBytes } = planUbatches({
     ...sizes,
     positions,
