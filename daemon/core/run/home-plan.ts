@@ -7,7 +7,7 @@
  */
 
 import { GRAM_COPIES, gramBytes } from '../importance/gram.ts';
-import { placeHomes, withWorkAhead } from '../schedule/homes.ts';
+import { placeHomes, type RunWork, stagesUpTo, sumOf, withWorkAhead } from '../schedule/homes.ts';
 import { levelSpeeds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
 import { totalBytes } from './byte-ranges.ts';
@@ -171,6 +171,24 @@ export function listStages(
   });
 }
 
+/**
+ * The planned stages of a window; undefined if it has to be placed anew, because the machines are not as the plan expected.
+ * @param present the machines that are here, and whether each has kept its speed
+ */
+export function findPlannedStages(
+  plan: HomePlan,
+  { firstLayer: from, layers: { length: to } }: RunWork,
+  present: ReadonlyMap<string, boolean>,
+): Stage[] | undefined {
+  if (from === undefined || present.keys().some((peer) => !plan.peers.includes(peer)))
+    return undefined;
+  // Whichever machine is fastest may run a window that cannot be shared.
+  if ((findHome(plan, from)?.to ?? to) >= to) return undefined;
+  const stages = stagesUpTo(listStages(plan, [{ from, to }]), to, from);
+  const isReady = ({ peers }: Stage): boolean => peers.every((peer) => present.get(peer));
+  return stages.length > 0 && stages.every(isReady) ? stages : undefined;
+}
+
 export function countKept(plan: HomePlan | undefined): number {
   return plan?.layers.filter(({ keeper }) => keeper !== undefined).length ?? 0;
 }
@@ -184,11 +202,7 @@ export function findHome(
 }
 
 export function layerBytes(spec: RunSpec, { from, to }: LayerRange): number {
-  return sum(
-    longestPass(spec)
-      ?.layers.slice(from, to)
-      .map((layer) => layer.sourceBytes) ?? [],
-  );
+  return sumOf(longestPass(spec)?.layers.slice(from, to) ?? [], 'sourceBytes');
 }
 
 /** The most that a worker stores: the weights that it keeps, and the files of each running window. */
@@ -222,7 +236,7 @@ function shareOutWork(run: RunConditions): Omit<Quota, 'count'>[] {
   const work = members.map(({ peer }) => {
     const own = stages.filter(({ peers }) => peers.includes(peer));
     const layers = own.flatMap(({ from, to }) => longestPass(spec)?.layers.slice(from, to) ?? []);
-    return sum(layers.map(({ multiplications }) => multiplications));
+    return sumOf(layers, 'multiplications');
   });
   const shares = levelSpeeds(work);
   return members.map((member, at) => ({ member, share: shares[at] ?? 0 }));

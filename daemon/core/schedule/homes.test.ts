@@ -1,13 +1,6 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import {
-  type HomesRequest,
-  placeHomes,
-  stagesUpTo,
-  ubatchHint,
-  withWindowAhead,
-  withWorkAhead,
-} from './homes.ts';
+import { type HomesRequest, placeHomes, stagesUpTo, ubatchHint, withWorkAhead } from './homes.ts';
 import type { StagePeer } from './stages.ts';
 import { byteSeconds } from './task-costs.ts';
 
@@ -69,10 +62,11 @@ test('the machines whose layers most probes skip get more of them', () => {
 
 test('a window with a short pass is shared out if its blocks are refined', () => {
   const pass = requestOf([GIGABIT, GIGABIT, GIGABIT], 50);
-  const window = { ...pass, layers: layers.slice(0, 8), firstLayer: 4, tokens: 50 };
-  const blocks = { work: 50 * 4e9, returnedBytes: 1e9 };
-  expect(sharesOf(withWindowAhead(pass, window, 200))).toEqual([4]);
-  expect(sharesOf(withWindowAhead(pass, { ...window, blocks }, 200))).toEqual([1, 1, 1, 1]);
+  const window = { ...pass, layers: layers.slice(0, 8), firstLayer: 4 };
+  const work = { ...window, searchTokens: 0, scoreTokens: 50, quantizing: 0, returned: 0 };
+  const refined = { ...work, quantizing: 10_000, returned: 0.25 };
+  expect(sharesOf(withWorkAhead(pass, work, 'measure'))).toEqual([4]);
+  expect(sharesOf(withWorkAhead(pass, refined, 'measure'))).toEqual([1, 1, 1, 1]);
 });
 
 test('a coordinator that computes more slowly than it offers gives layers away', () => {

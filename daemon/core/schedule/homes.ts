@@ -18,7 +18,6 @@ import {
   type StagePlacement,
   type StageRequest,
 } from './stages.ts';
-import { type Load, noLoad } from './task-costs.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 /** What a run does with its layers after the pass for which they are placed. */
@@ -263,7 +262,10 @@ function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
   return first + ahead.tokens * slowest + Math.max(quantizing, returning, receiving);
 }
 
-function sumOf(layers: readonly LayerCost[], what: 'sourceBytes' | 'multiplications'): number {
+export function sumOf(
+  layers: readonly LayerCost[],
+  what: 'sourceBytes' | 'multiplications',
+): number {
   return layers.reduce((sum, layer) => sum + layer[what], 0);
 }
 
@@ -279,29 +281,30 @@ export function stagesUpTo(stages: readonly Stage[], layers: number, first = 0):
 /** The stages of a run that use the homes, in their order. */
 export type HomeStage = 'measure' | 'search' | 'quantize' | 'score';
 
-/** The work of a whole run on its layers. */
+/** The work of a run on its layers. In several windows, each has the work of one sweep, on the layers up to its last. */
 export interface RunWork
   extends Omit<WorkAhead, 'tokens'>,
-    Pick<HomesRequest, 'layers' | 'mayCut' | 'slowdown'> {
+    Pick<HomesRequest, 'layers' | 'mayCut' | 'slowdown' | 'firstLayer'> {
   /** Those of a calibration that is still to come when another stage places the layers. Default: none. */
   readonly measureTokens?: number;
   readonly searchTokens: number;
   /** For each layer, the share of the search's tokens that skip it. Default: none. */
   readonly searchSkips?: readonly number[] | undefined;
+  /** Those of the last stage, with its first pass. A window has only one stage, with all passes of the sweep. */
   readonly scoreTokens: number;
 }
 
-/** The request for a pass, widened to the rest of the run. */
+/** The request for a pass, widened to the rest of the work. A pass may resume at a later layer, but the next one needs them all. */
 export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStage): HomesRequest {
-  const { mayCut, slowdown, measureTokens = 0 } = work;
-  if (stage === 'score') {
-    const tokens = Math.max(0, work.scoreTokens - pass.left.tokens);
-    return { ...pass, slowdown, ahead: { ...NOTHING_AHEAD, tokens } };
-  }
+  const { mayCut, slowdown, firstLayer, measureTokens = 0 } = work;
+  const own = pass.left.tokens;
+  const rest = Math.max(0, work.scoreTokens - own);
+  const isWindow = firstLayer !== undefined;
+  if (stage === 'score' && !isWindow)
+    return { ...pass, firstLayer, slowdown, ahead: { ...NOTHING_AHEAD, tokens: rest } };
   const searching = stage === 'quantize' ? 0 : work.searchTokens;
   const measuring = stage === 'search' ? measureTokens : 0;
-  const tokens = measuring + searching + work.scoreTokens;
-  const own = pass.left.tokens;
+  const tokens = isWindow ? rest : measuring + searching + work.scoreTokens;
   // A calibration seldom multiplies by the output matrix, which all later passes do.
   const layers = work.layers.map((layer, at) => {
     const now = pass.layers[at]?.multiplications ?? 0;
@@ -313,34 +316,7 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
   const joined = measuring > 0 ? measuring + searching : 0;
   const left = { ...pass.left, tokens: own + joined };
   const ahead = { ...work, tokens: tokens - joined };
-  return { ...pass, layers, mayCut, slowdown, left, ahead, startsEarly: joined > 0 };
-}
-
-/** The work of one sweep on a window. Its `layers` are all up to the window's last. */
-export interface WindowWork extends Pick<StageRequest, 'layers' | 'mayCut'> {
-  readonly firstLayer: number;
-  /** Of all its passes. */
-  readonly tokens: number;
-  /** That of making its blocks; undefined if the sweep makes none. */
-  readonly blocks?: Pick<Load, 'work' | 'returnedBytes'> | undefined;
-}
-
-/**
- * The request for a pass, widened to all other work on its window.
- * @param workMultiplications those that take as long as one unit of work (task-costs.ts)
- */
-export function withWindowAhead(
-  pass: HomesRequest,
-  window: WindowWork,
-  workMultiplications: number,
-): HomesRequest {
-  const { firstLayer, layers, mayCut, blocks = noLoad() } = window;
-  const bytes = Math.max(1, sumOf(layers.slice(firstLayer), 'sourceBytes'));
-  const quantizing = (blocks.work * workMultiplications) / bytes;
-  const returned = blocks.returnedBytes / bytes;
-  const scoreTokens = Math.max(0, window.tokens - pass.left.tokens);
-  const work = { quantizing, returned, layers, mayCut, searchTokens: 0, scoreTokens };
-  return { ...withWorkAhead(pass, work, 'quantize'), firstLayer };
+  return { ...pass, layers, mayCut, firstLayer, slowdown, left, ahead, startsEarly: joined > 0 };
 }
 
 // Each micro-batch reads the weights again, which takes about as long as multiplying them by this many tokens.

@@ -12,22 +12,21 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import type { HomePlan } from '../../core/run/conditions.ts';
-import { DISK_SHARE, findHome, listStages } from '../../core/run/home-plan.ts';
+import { DISK_SHARE, findHome, findPlannedStages } from '../../core/run/home-plan.ts';
 import {
   type HomeStage,
   type HomesRequest,
   placeHomes,
   type RunWork,
   stagesUpTo,
-  type WindowWork,
+  sumOf,
   whyLinkBound,
-  withWindowAhead,
   withWorkAhead,
 } from '../../core/schedule/homes.ts';
 import { layerNumbers } from '../../core/schedule/layer-costs.ts';
 import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
 import type { LayerCost, Stage } from '../../core/schedule/stages.ts';
-import { byteSeconds } from '../../core/schedule/task-costs.ts';
+import { byteSeconds, type Load } from '../../core/schedule/task-costs.ts';
 import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
 import type { UndoPorts } from '../../ports/undo-log.ts';
 import { Semaphore } from '../../util/semaphore.ts';
@@ -58,7 +57,7 @@ class RunState {
   readonly fragments = new WeakMap<object, FragmentDigests>();
   readonly noticed = new Set<PeerId>();
   readonly processor = new Semaphore(1);
-  work: RunWork | undefined;
+  followed: FollowedPlan | undefined;
 }
 
 export class Homes {
@@ -69,14 +68,13 @@ export class Homes {
   readonly #windows: Homes[] = [];
   #run = new RunState();
   #folder: WorkerFolder | undefined;
-  #followed: FollowedPlan | undefined;
+  /** The work that the layers are placed for: that of the run, or of one window. Without any, each pass places them for itself. */
+  work: RunWork | undefined;
   /** The stages, and the machines and speeds that they were chosen for. */
   #placed: { readonly stages: readonly Stage[]; readonly among: string } | undefined;
   #layers: readonly LayerCost[] = [];
   /** What workers keep besides the weights, for each byte of them. */
   #keptShare = 0;
-  /** In the homes of a window, this replaces the work of the run. */
-  #window: WindowWork | undefined;
   /** Set in a window that may start before the one before it has ended. It settles with that window. */
   earlierWindow: Promise<void> | undefined;
   readonly provenance: Provenance;
@@ -132,7 +130,7 @@ export class Homes {
   open(run: RunId): RunId {
     const { network } = this.#ports;
     if (this.#folder !== undefined || network === undefined) return this.#folder?.run ?? run;
-    const keptIn = this.#followed?.folder.run;
+    const keptIn = this.#run.followed?.folder.run;
     this.#folder = openWorkerFolder(network, run, (machine) => {
       if (!isWorking(machine)) return undefined;
       return keptIn ? { kept: { run: keptIn, layers: this.#keptLayers(machine.peer) } } : {};
@@ -148,20 +146,20 @@ export class Homes {
     const folder = openWorkerFolder(network, run, ({ peer }) =>
       keepers.has(peer) ? {} : undefined,
     );
-    this.#followed = { plan, layers, folder };
+    this.#run.followed = { plan, layers, folder };
   }
 
   /** @param isSealed as in `close` */
   endPlan(isSealed: boolean): void {
-    if (this.#followed === undefined) return;
+    if (this.#run.followed === undefined) return;
     this.close(isSealed);
-    this.#followed.folder.close(isSealed);
-    this.#followed = undefined;
+    this.#run.followed.folder.close(isSealed);
+    this.#run.followed = undefined;
   }
 
   /** The machine that keeps a layer's weights; undefined if there is none, or it is not available now. */
   findKeeper(layer: number | undefined): ConnectedPeer | undefined {
-    const keeper = findHome(this.#followed?.plan, layer)?.keeper;
+    const keeper = findHome(this.#run.followed?.plan, layer)?.keeper;
     if (keeper === undefined || this.provenance.expelled.has(keeper)) return undefined;
     return this.#ports.network?.peers().find(({ peer }) => peer === keeper);
   }
@@ -176,17 +174,21 @@ export class Homes {
     this.#keptShare = 0;
   }
 
-  /** Places layers for all this work from now on. Otherwise they are placed for each pass alone. */
-  planFor(work: RunWork | undefined): void {
-    this.#run.work = work;
-  }
-
-  /** Returns homes that place only the layers of this window. They are closed with these at the latest. */
-  openWindow(window: WindowWork, earlierWindow: Promise<void> | undefined): Homes {
+  /**
+   * Returns homes that place only the layers of one window. They are closed with these at the latest.
+   * @param blocks the cost of making the window's blocks
+   */
+  openWindow(
+    passes: Pick<RunWork, 'layers' | 'mayCut' | 'firstLayer' | 'scoreTokens'>,
+    blocks: Pick<Load, 'work' | 'returnedBytes'>,
+    earlierWindow: Promise<void> | undefined,
+  ): Homes {
+    const { multiplicationsPerSecond, bytesPerSecond } = this.#ports.offer;
+    const bytes = Math.max(1, sumOf(passes.layers.slice(passes.firstLayer), 'sourceBytes'));
+    const quantizing = (blocks.work * (multiplicationsPerSecond / bytesPerSecond)) / bytes;
     const homes = new Homes(this.#ports, this.#report, this.provenance);
     homes.#run = this.#run;
-    homes.#followed = this.#followed;
-    homes.#window = window;
+    homes.work = { ...passes, searchTokens: 0, quantizing, returned: blocks.returnedBytes / bytes };
     homes.earlierWindow = earlierWindow;
     this.#windows.push(homes);
     this.#placed = undefined;
@@ -195,7 +197,9 @@ export class Homes {
 
   /** This machine has space for other machines' layers in only one window, so such layers wait for the earlier window to end. */
   awaitSpace({ from, to }: Pick<Stage, 'from' | 'to'>): Promise<void> | undefined {
-    const planned = this.#followed?.plan.layers.filter((home) => home.from < to && from < home.to);
+    const planned = this.#run.followed?.plan.layers.filter(
+      (home) => home.from < to && from < home.to,
+    );
     const isOwn = planned?.every(({ peer, keeper }) => peer === LOCAL_PEER && !keeper);
     return isOwn ? undefined : this.earlierWindow;
   }
@@ -242,17 +246,15 @@ export class Homes {
         this.#holds.get(peer)?.has(layer) === true || kept.has(layer);
       return { ...offer, peer, speed: speed * (this.#run.paces.get(peer) ?? 1), holds };
     });
-    if (stage === 'measure' && this.#run.work)
-      this.#run.work = { ...this.#run.work, measureTokens: 0 };
+    if (stage === 'measure' && this.work) this.work = { ...this.work, measureTokens: 0 };
     const among = String(peers.map(({ peer, speed }) => `${peer} ${speed}`).sort());
     if (this.#placed?.among !== among) {
       const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };
-      const request = this.#withWorkAhead(own, stage);
-      const {
-        stages,
-        unplaced,
-        linkBound = [],
-      } = placeHomes({ ...request, homes: this.#plannedStages });
+      const [{ work }, { followed, paces }] = [this, this.#run];
+      const request = work ? withWorkAhead(own, work, stage) : { ...own, firstLayer: 0 };
+      const present = new Map(peers.map(({ peer }) => [peer, !paces.has(peer)]));
+      const homes = followed && work && findPlannedStages(followed.plan, work, present);
+      const { stages, unplaced, linkBound = [] } = placeHomes({ ...request, homes });
       this.#placed = unplaced === undefined ? { stages, among } : undefined;
       this.#layers = request.layers;
       this.#notice(linkBound);
@@ -262,9 +264,8 @@ export class Homes {
 
   /** Gives every layer a home before its weights are quantized, if passes follow. */
   settle(stage: 'search' | 'quantize', workersDownload: boolean): void {
-    const work = this.#window ?? this.#run.work;
-    const laterTokens = this.#window?.tokens ?? this.#run.work?.scoreTokens;
-    if (work === undefined || (stage === 'quantize' && laterTokens === 0)) return;
+    const { work } = this;
+    if (work === undefined || (stage === 'quantize' && work.scoreTokens === 0)) return;
     const pass = { ...work, left: { groups: 1, tokens: 0 }, workersDownload };
     for (const { from, to, peers } of this.place(stage, pass) ?? []) {
       const layers = Array.from({ length: to - from }, (_, at) => from + at);
@@ -286,7 +287,7 @@ export class Homes {
     const fitting = this.workers.filter((worker) => {
       const stages = this.#placed?.stages.filter(({ peers }) => peers.includes(worker.peer)) ?? [];
       const layers = stages.flatMap(({ from, to }) => this.#layers.slice(from, to));
-      const bytes = layers.reduce((sum, each) => sum + each.sourceBytes, 0);
+      const bytes = sumOf(layers, 'sourceBytes');
       return bytes * (1 + this.#keptShare + share) <= DISK_SHARE * this.#spaceOn(worker);
     });
     return new Set(fitting.map(({ peer }) => peer));
@@ -301,49 +302,23 @@ export class Homes {
 
   /** Gives up the weights if a worker may need their space for its share of this many bytes. */
   makeSpace(bytes: number): void {
-    const all = this.#layers.reduce((sum, each) => sum + each.sourceBytes, 0);
+    const all = sumOf(this.#layers, 'sourceBytes');
     // A worker that has kept the blocks of the files needs no more.
     const fitting = this.withSpaceFor(Math.max(0, bytes / all - this.#keptShare));
     if (this.workers.some(({ peer }) => !fitting.has(peer))) this.close(true);
   }
 
-  /** The stages of the current window, as long as the machines are as the plan expected. */
-  get #plannedStages(): Stage[] | undefined {
-    const [plan, window] = [this.#followed?.plan, this.#window];
-    if (plan === undefined || window === undefined) return undefined;
-    const workers = this.workers.map(({ peer }) => peer);
-    if (!workers.every((peer) => plan.peers.includes(peer))) return undefined;
-    const [from, to] = [window.firstLayer, window.layers.length];
-    // Whichever machine is fastest may run a window that cannot be shared.
-    if ((findHome(plan, from)?.to ?? to) >= to) return undefined;
-    const stages = stagesUpTo(listStages(plan, [{ from, to }]), to, from);
-    const isReady = (peer: PeerId): boolean =>
-      [LOCAL_PEER, ...workers].includes(peer) && !this.#run.paces.has(peer);
-    return stages.length > 0 && stages.every(({ peers }) => peers.every(isReady))
-      ? stages
-      : undefined;
-  }
-
   #keptLayers(peer: PeerId): number[] {
-    const { plan, layers = [] } = this.#followed ?? {};
+    const { plan, layers = [] } = this.#run.followed ?? {};
     return [...layers.keys()].filter((layer) => findHome(plan, layer)?.keeper === peer);
   }
 
   /** The disk space that a worker offers, less the weights that it keeps for other windows. */
   #spaceOn({ peer, hello }: ConnectedPeer): number {
-    const [from, to] = [this.#window?.firstLayer ?? 0, this.#window?.layers.length ?? 0];
-    const others = this.#keptLayers(peer).filter((layer) => layer < from || layer >= to);
-    const sizes = others.map((layer) => this.#followed?.layers[layer]?.sourceBytes ?? 0);
+    const { firstLayer: from = Infinity, layers = [] } = this.work ?? {};
+    const others = this.#keptLayers(peer).filter((layer) => layer < from || layer >= layers.length);
+    const sizes = others.map((layer) => this.#run.followed?.layers[layer]?.sourceBytes ?? 0);
     return Math.max(0, hello.diskBytes - sizes.reduce((sum, bytes) => sum + bytes, 0));
-  }
-
-  #withWorkAhead(pass: HomesRequest, stage: HomeStage): HomesRequest {
-    const { multiplicationsPerSecond, bytesPerSecond } = this.#ports.offer;
-    if (this.#window !== undefined)
-      return withWindowAhead(pass, this.#window, multiplicationsPerSecond / bytesPerSecond);
-    // A pass may resume at a later layer, but the next one needs them all.
-    const whole = { ...pass, firstLayer: 0 };
-    return this.#run.work ? withWorkAhead(whole, this.#run.work, stage) : whole;
   }
 
   #notice(linkBound: readonly PeerId[]): void {

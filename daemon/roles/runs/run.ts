@@ -174,7 +174,7 @@ async function probe(run: Run): Promise<Chosen> {
   const { outputs, passes } = run.spec;
   const opened = await beginProbe(run);
   const isDue = opened !== undefined && opened.cached === undefined;
-  run.homes.planFor(await forecast(run, isDue ? passes : { ...passes, calibration: undefined }));
+  run.homes.work = await forecast(run, isDue ? passes : { ...passes, calibration: undefined });
   if (opened === undefined)
     return { outputs, imatrix: { importance: undefined, events: [] }, calibrators: [] };
   const imatrix = await finishProbe(run, calibrateAndQuantize(run, opened, outputs));
@@ -188,7 +188,7 @@ async function chooseAndCalibrate(run: Run, lookahead: Lookahead): Promise<Chose
   // Without a search, a cached imatrix leaves no pass to place the layers for.
   const opened = !searches && spec.calibration ? await beginCalibration(run) : undefined;
   const passes = opened?.cached ? { ...spec.passes, calibration: undefined } : spec.passes;
-  homes.planFor(await forecast(run, passes));
+  homes.work = await forecast(run, passes);
   const searched = searches ? await search(run, lookahead) : undefined;
   const { outputs = spec.outputs, calibrators = [] } = searched ?? {};
   if (spec.calibration === undefined)

@@ -10,7 +10,7 @@
  */
 
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
-import type { Load } from '../../core/schedule/task-costs.ts';
+import { type Load, noLoad } from '../../core/schedule/task-costs.ts';
 import type { Homes } from '../pass/homes.ts';
 import { singleWindow, type WindowRunner, type Windows } from './windows.ts';
 
@@ -68,15 +68,15 @@ export async function sweep(
     const due = work.get(window) ?? [];
     // A single window keeps the homes of the whole run.
     if (window === ALL_LAYERS) return await run({ window, homes, due, earlier });
-    const load = {
+    const passes = {
       layers: windows.layers.layers.slice(0, window.to),
       mayCut: windows.layers.mayCut,
       firstLayer: window.from,
-      tokens: due.reduce((sum, task) => sum + task.tokens, 0),
-      blocks: due.flatMap((task) => task.estimateBlocks?.(window) ?? [])[0],
+      scoreTokens: due.reduce((sum, task) => sum + task.tokens, 0),
     };
+    const [blocks = noLoad()] = due.flatMap((task) => task.estimateBlocks?.(window) ?? []);
     if (window === wanted[0]) homes.close(true);
-    const own = homes.openWindow(load, isPipeline ? earlier : undefined);
+    const own = homes.openWindow(passes, blocks, isPipeline ? earlier : undefined);
     await run({ window, homes: own, due, earlier });
     own.close(true);
   };
