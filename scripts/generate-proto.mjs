@@ -1,8 +1,9 @@
 // Makes the types of peer.proto's messages, and the table that proto/peer/peer-codec.ts reads and checks them by.
-//   node scripts/generate-proto.mjs      writes build/proto/peer.js and peer.d.ts
+//   node scripts/generate-proto.mjs      writes build/proto/peer.js and operations.js, with their types
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import protobuf from 'protobufjs';
+import { generateOperations } from './generate-operations.mjs';
 
 const at = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
 const NAME_CHARACTERS_MAX = 128;
@@ -63,7 +64,7 @@ function typeOf({ type, of, isList }) {
   return isList ? `readonly ${one}[]` : one;
 }
 
-/** Writes peer.js and its types into `build/proto/`. */
+/** Writes peer.js, operations.js and their types into `build/proto/`. */
 export function generateProto() {
   const source = readFileSync(at('proto/peer/peer.proto'), 'utf8');
   const { root } = protobuf.parse(source, { alternateCommentMode: true, keepCase: true });
@@ -107,6 +108,9 @@ export function generateProto() {
     at('build/proto/peer.d.ts'),
     [head + declared, ...interfaces, ...unions].join('\n'),
   );
+  const operations = generateOperations(readFileSync(at('kernels/layer/operations.inc'), 'utf8'));
+  writeIfChanged(at('build/proto/operations.js'), operations.code);
+  writeIfChanged(at('build/proto/operations.d.ts'), operations.declarations);
 }
 
 /** Another test process may be reading the file. */

@@ -38,7 +38,6 @@ class Fields {
     return whole;
   }
   Index At(const char* name) { return static_cast<Index>(Integer(name, kNone - 1.0)); }
-  Index AtOrNone(const char* name) { return Has(name) ? At(name) : kNone; }
   bool Truth(const char* name) {
     const Napi::Value value = Get(name);
     fits = fits && value.IsBoolean();
@@ -68,16 +67,8 @@ class Fields {
   }
   size_t CountOrOne(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 1; }
   size_t CountOrZero(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 0; }
-  float RealOrZero(const char* name) { return Has(name) ? Real(name) : 0.0f; }
-  Function Applied(const char* name) {
-    return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root", "silu", "relu2"});
-  }
   Precision IntegerPrecision(const char* name) {
     return OneOf<Precision>(name, {"", "I8", "I16"});
-  }
-  Activation Gate() {
-    return OneOf<Activation>("activation",
-                             {"gelu", "silu", "sigmoid", "clamped", "identity", "tanh"});
   }
 
   bool fits;
@@ -215,129 +206,78 @@ bool ReadTable(const Napi::Value& value, TableSpec& table) {
   return true;
 }
 
-bool ReadExperts(Fields& fields, ExpertsStep& step) {
-  step.into = fields.At("into");
-  step.from = fields.At("from");
-  step.routing = fields.At("routing");
-  step.used = fields.Integer("used", kUsedMax);
-  step.gate_up = fields.At("gateUp");
-  step.down = fields.At("down");
-  const std::string activation = fields.Text("activation");
-  if (activation == "situ") step.form = ExpertForm::kSitu;
-  if (activation == "relu2") step.form = ExpertForm::kRelu2;
-  if (step.form == ExpertForm::kGated) step.activation = fields.Gate();
-  step.gate_cap = fields.RealOrZero("gateCap");
-  step.up_cap = fields.RealOrZero("upCap");
-  step.gate_scale = fields.AtOrNone("gateScale");
-  step.up_scale = fields.AtOrNone("upScale");
-  step.gate_bias = fields.AtOrNone("gateBias");
-  step.up_bias = fields.AtOrNone("upBias");
-  step.down_bias = fields.AtOrNone("downBias");
-  step.hidden = fields.AtOrNone("hidden");
-  step.limit = fields.RealOrZero("limit");
-  size_t count = 0;
-  return ReadList(fields.Get("statistics"), [&](const Napi::Value& entry) {
-           size_t index = 0;
-           if (count == 2 || !ReadInteger(entry, 0, kNone - 1.0, index)) return false;
-           step.statistics[count++] = static_cast<Index>(index);
-           return true;
-         }) &&
-         count == 2;
+bool ReadIndex(const Napi::Value& value, Index& index) {
+  size_t whole = 0;
+  if (!ReadInteger(value, 0, kNone - 1.0, whole)) return false;
+  index = static_cast<Index>(whole);
+  return true;
 }
 
-// Fields are read in the order in which they are written.
-bool ReadStep(const Napi::Value& value, Step& step) {
-  Fields f(value);
-  const std::string kind = f.Text("kind");
-  if (kind == "norm") {
-    step = NormStep{f.At("into"), f.At("from"), f.Integer("width", kWidthMax), f.AtOrNone("weight"),
-                    f.Real("epsilon")};
-  } else if (kind == "scale") {
-    step = ScaleStep{f.At("into"), f.Real("factor")};
-  } else if (kind == "log scale") {
-    step = LogScaleStep{f.At("into"), f.Real("rate"), f.Integer("floor")};
-  } else if (kind == "clip") {
-    step = ClipStep{f.At("into"), f.Integer("width", kWidthMax), f.Real("limit")};
-  } else if (kind == "multiply") {
-    step = MultiplyStep{f.At("into"), f.At("weight")};
-  } else if (kind == "bias") {
-    step = BiasStep{f.At("into"), f.At("weight")};
-  } else if (kind == "product") {
-    step = MatmulStep{f.At("into"), f.At("from"), f.At("weight"), f.CountOrOne("runs")};
-  } else if (kind == "collect") {
-    step = CollectStep{f.At("from"), f.At("statistic")};
-  } else if (kind == "moments") {
-    step = GramStep{f.At("from"), f.At("statistic"), f.AtOrNone("hidden"), f.Flag("weighsFirst")};
-  } else if (kind == "head moments") {
-    step = HeadGramStep{f.At("queries"), f.At("keys"), f.Integer("width", kWidthMax),
-                        f.Integer("window"), f.Real("scale"), f.At("queryStatistic"),
-                        f.At("keyStatistic"), f.AtOrNone("table"), f.Flag("isPaired")};
-  } else if (kind == "rotate") {
-    step = RopeStep{f.At("into"), f.Integer("width", kWidthMax), f.At("table"),
-                    f.OneOf<Pairing>("pairing", {"", "neighbours", "neighbours back"})};
-  } else if (kind == "unpair") {
-    step = UnpairStep{f.At("into"), f.At("from"), f.Integer("width", kWidthMax)};
-  } else if (kind == "attention") {
-    step = AttentionStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("values"),
-                         f.Integer("heads", kWidthMax), f.Integer("keyHeads", kWidthMax),
-                         f.Integer("width", kWidthMax), f.Integer("window"), f.Real("scale"),
-                         f.AtOrNone("sinks"), f.AtOrNone("summaries"), f.CountOrOne("ratio"),
-                         f.AtOrNone("tokenSinks"), f.AtOrNone("relative"), f.AtOrNone("distances")};
-  } else if (kind == "take" || kind == "put") {
-    const TakeStep take = {f.At("into"), f.At("from"), f.Integer("run", kWidthMax),
-                           f.Integer("first", kWidthMax), f.Integer("width", kWidthMax)};
-    step = kind == "take" ? Step(take) : Step(PutStep{take});
-  } else if (kind == "convolve") {
-    step = ConvolveStep{f.At("into"), f.At("weight"), f.CountOrOne("dilation"), f.Flag("isLinear"),
-                        f.AtOrNone("tokenTaps")};
-  } else if (kind == "delta") {
-    step = DeltaStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("decays"),
-                     f.At("strengths"), f.At("weight"), f.Integer("width", kWidthMax),
-                     f.Flag("isGrouped"), f.RealOrZero("lowerBound")};
-  } else if (kind == "scan") {
-    step = ScanStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("steps"), f.At("weight"),
-                    f.At("skip"), f.Integer("width", kWidthMax)};
-  } else if (kind == "gate") {
-    step = GateStep{f.At("into"), f.At("gate"), f.At("up"), f.Gate(), f.RealOrZero("limit")};
-  } else if (kind == "choose") {
-    step = ChooseStep{f.At("into"), f.At("logits"), f.Integer("used", kUsedMax),
-                      f.Applied("scoring"), f.AtOrNone("bias"), f.AtOrNone("chosen"),
-                      f.Integer("groups", kWidthMax), f.Integer("groupsUsed", kWidthMax),
-                      f.Truth("normalizes"), f.Real("factor"), f.AtOrNone("scales")};
-  } else if (kind == "apply") {
-    step = ApplyStep{f.At("into"), f.Applied("function")};
-  } else if (kind == "dot") {
-    step = DotStep{f.At("into"), f.At("left"), f.At("right")};
-  } else if (kind == "mix") {
-    step = MixStep{f.At("into"), f.At("from"), f.AtOrNone("shares"), f.Integer("width", kWidthMax)};
-  } else if (kind == "depth attention") {
-    step = DepthAttentionStep{f.At("into"), f.At("from"), f.At("weight"), f.Integer("row")};
-  } else if (kind == "connect") {
-    step = ConnectStep{f.At("into"), f.At("scales"), f.At("bias"), f.Integer("streams", kWidthMax),
-                       f.Integer("iterations", kWidthMax), f.Real("epsilon")};
-  } else if (kind == "pool") {
-    step = PoolStep{f.At("into"), f.At("values"), f.At("gate"), f.At("weight")};
-  } else if (kind == "route") {
-    step = RouteStep{f.At("into"), f.At("logits"), f.Integer("used", kUsedMax),
-                     f.AtOrNone("scales")};
-  } else if (kind == "experts") {
-    ExpertsStep experts = {};
-    if (!ReadExperts(f, experts)) return false;
-    step = experts;
-  } else if (kind == "add") {
-    step = AddStep{f.At("into"), f.At("left"), f.At("right")};
-  } else if (kind == "compare") {
-    step = CompareStep{f.At("into"), f.At("targets"),
-                       {f.At("from"), f.At("weight"), f.Real("softcap")},
-                       {f.At("sourceFrom"), f.At("sourceWeight"), f.Real("sourceSoftcap")},
-                       f.CountOrZero("first")};
-  } else if (kind == "loss") {
-    step = LossStep{f.At("into"), f.At("from"), f.At("weight"), f.At("targets"),
-                    f.Real("softcap")};
-  } else {
-    return false;
+// A reader for each type of a field in operations.inc.
+struct StepFields : Fields {
+  using Fields::Fields;
+  Index ReadRegister(const char* name) { return At(name); }
+  Index ReadWeight(const char* name) { return At(name); }
+  Index ReadNumber(const char* name) { return At(name); }
+  size_t ReadSize(const char* name) { return Integer(name, kWidthMax); }
+  size_t ReadUsed(const char* name) { return Integer(name, kUsedMax); }
+  size_t ReadCount(const char* name) { return Integer(name); }
+  float ReadReal(const char* name) { return Real(name); }
+  bool ReadTruth(const char* name) { return Truth(name); }
+  bool ReadFlag(const char* name) { return Truth(name); }
+  Function ReadScoring(const char* name) { return ReadFunction(name); }
+  Function ReadFunction(const char* name) {
+    return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root", "silu", "relu2"});
   }
-  return f.fits;
+  Pairing ReadPairing(const char* name) {
+    return OneOf<Pairing>(name, {"", "neighbours", "neighbours back"});
+  }
+  Activation ReadActivation(const char* name) {
+    return OneOf<Activation>(name, {"gelu", "silu", "sigmoid", "clamped", "identity", "tanh"});
+  }
+  Activation ReadExpertActivation(const char* name) {
+    const std::string text = Text(name);
+    if (text == "situ") form = ExpertForm::kSitu;
+    if (text == "relu2") form = ExpertForm::kRelu2;
+    return form == ExpertForm::kGated ? ReadActivation(name) : Activation{};
+  }
+  field::NumberPair ReadNumberPair(const char* name) {
+    std::vector<Index> pair;
+    fits = fits && ReadItems(Get(name), ReadIndex, pair) && pair.size() == 2;
+    return fits ? field::NumberPair{pair[0], pair[1]} : field::NumberPair{};
+  }
+
+  ExpertForm form = ExpertForm::kGated;
+};
+
+std::string CamelCase(std::string name) {
+  for (size_t at; (at = name.find('_')) != std::string::npos;) {
+    name.replace(at, 2, 1, static_cast<char>(name[at + 1] - 'a' + 'A'));
+  }
+  return name;
+}
+
+#define STEP(Struct, kind, fields) void ReadFields(StepFields& from, Struct& step) { fields }
+#define STEP_LIKE(Struct, kind, Other)
+#define ALIAS(Type, name, member) step.member = from.Read##Type(CamelCase(#name).c_str());
+#define FIELD(Type, name) ALIAS(Type, name, name)
+#define OPTION(Type, name, absent) if (from.Has(CamelCase(#name).c_str())) { FIELD(Type, name) }
+#define MEMBERS(declarations)
+#include "layer/operations.inc"
+
+bool ReadStep(const Napi::Value& value, Step& step) {
+  StepFields from(value);
+  const std::string given = from.Text("kind");
+  const auto read = [&]<typename Struct>(Struct made) {
+    ReadFields(from, made);
+    if constexpr (std::is_same_v<Struct, ExpertsStep>) made.form = from.form;
+    step = made;
+    return from.fits;
+  };
+#define STEP(Struct, kind, fields) if (given == kind) return read(Struct{});
+#define STEP_LIKE STEP
+#include "layer/operations.inc"
+  return false;
 }
 
 bool ReadRegister(const Napi::Value& value, RegisterSpec& spec) {
@@ -359,13 +299,6 @@ bool ReadStatistic(const Napi::Value& value, StatisticSpec& spec) {
   return fields.fits;
 }
 
-bool ReadLeaf(const Napi::Value& value, Index& leaf) {
-  size_t index = 0;
-  if (!ReadInteger(value, 0, kNone - 1.0, index)) return false;
-  leaf = static_cast<Index>(index);
-  return true;
-}
-
 // An empty string, or an error message.
 std::string ReadLayer(const Napi::Value& value, LayerSpec& layer) {
   Fields fields(value);
@@ -377,7 +310,7 @@ std::string ReadLayer(const Napi::Value& value, LayerSpec& layer) {
   if (!ReadItems(fields.Get("registers"), ReadRegister, layer.registers)) {
     return "registers do not fit";
   }
-  if (!ReadItems(fields.Get("leaves"), ReadLeaf, layer.leaves)) return "leaves do not fit";
+  if (!ReadItems(fields.Get("leaves"), ReadIndex, layer.leaves)) return "leaves do not fit";
   if (!ReadItems(fields.Get("weights"), ReadWeight, layer.weights)) return "weights do not fit";
   if (!ReadItems(fields.Get("statistics"), ReadStatistic, layer.statistics)) {
     return "statistics do not fit";

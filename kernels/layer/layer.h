@@ -3,14 +3,15 @@
 //
 //   (forward-pass.h) ──▶ LayerSpec ──▶ CheckLayer ──▶ executor.h
 //
-// Registers, weights, statistics and tables are named by their index. What each operation computes
-// is defined in DET-1.md.
+// Registers, weights, statistics and tables are named by their index. operations.inc lists the
+// operations, and DET-1.md defines what each computes.
 #ifndef QUANTD_LAYER_LAYER_H_
 #define QUANTD_LAYER_LAYER_H_
 
 #include <stddef.h>
 #include <stdint.h>
 
+#include <array>
 #include <string>
 #include <variant>
 #include <vector>
@@ -127,281 +128,58 @@ struct TableSpec {
   std::vector<float> sine;
 };
 
-struct NormStep {
-  Index into;
-  Index from;
-  size_t width;
-  Index weight;  // Or kNone.
-  float epsilon;
-};
-struct ScaleStep {
-  Index into;
-  float factor;
-};
-struct LogScaleStep {
-  Index into;
-  float rate;
-  size_t floor;
-};
-struct ClipStep {
-  Index into;
-  size_t width;
-  float limit;
-};
-struct MultiplyStep {
-  Index into;
-  Index weight;
-};
-struct BiasStep {
-  Index into;
-  Index weight;
-};
-// Each of `runs` equal parts of `from` is multiplied by its own part of the weight's rows.
-struct MatmulStep {
-  Index into;
-  Index from;
-  Index weight;
-  size_t runs = 1;
-};
-// If `from` has several runs of the statistic's columns, each counts as a token.
-struct CollectStep {
-  Index from;
-  Index statistic;
-};
-// Tokens count by the size of `hidden`, or alike if that is kNone.
-struct GramStep {
-  Index from;
-  Index statistic;
-  Index hidden;
-  bool weighs_first = false;  // Whether the first token of a chunk counts more.
-};
-// Adds what queries and keys are multiplied with to a Gram matrix for each of their heads.
-struct HeadGramStep {
-  Index queries;
-  Index keys;
-  size_t width;
-  size_t window;
-  float scale;
-  Index query_statistic;
-  Index key_statistic;
-  Index table;     // Of their RoPE, or kNone.
-  bool is_paired;  // Whether they have passed an UnpairStep.
-};
 enum class Pairing : uint32_t { kHalves, kNeighbours, kNeighboursBack };
-// Neighbours are put on the stack. Models have 32.
-inline constexpr size_t kNeighbourPairsMax = 256;
-// Of each head as many pairs as the table has: halves at its start, or neighbours at its end.
-struct RopeStep {
-  Index into;
-  size_t width;
-  Index table;
-  Pairing pairing = Pairing::kHalves;
-};
-// Of each head: numbers that are interleaved, 0 and width/2, 1 and width/2 + 1, …, in their order.
-struct UnpairStep {
-  Index into;
-  Index from;
-  size_t width;
-};
-// Of a relative query. Models have 16.
-inline constexpr size_t kRelativeWidthMax = 64;
-struct AttentionStep {
-  Index into;
-  Index queries;
-  Index keys;
-  Index values;
-  size_t heads;
-  size_t key_heads;
-  size_t width;
-  size_t window;
-  float scale;
-  Index sinks = kNone;
-  // As a PoolStep leaves them.
-  Index summaries = kNone;
-  size_t ratio = 1;
-  Index token_sinks = kNone;  // A register, in place of `sinks`.
-  // Both or neither: a register of short queries, and a weight with a row for each distance.
-  Index relative = kNone;
-  Index distances = kNone;
-};
-// Of each `run` numbers those from `first` on, `width` of them.
-struct TakeStep {
-  Index into;
-  Index from;
-  size_t run;
-  size_t first;
-  size_t width;
-};
-// The reverse: `into` has the runs, and keeps its other numbers.
-struct PutStep : TakeStep {};
-struct ConvolveStep {
-  Index into;
-  Index weight;
-  size_t dilation = 1;
-  bool is_linear = false;
-  Index token_taps = kNone;  // A register of (heads, taps).
-};
-// `into` holds the values before.
-struct DeltaStep {
-  Index into;
-  Index queries;
-  Index keys;
-  Index decays;
-  Index strengths;
-  Index weight;
-  size_t width;
-  bool is_grouped = false;
-  float lower_bound = 0;  // If not 0, `decays` is as wide as `into`.
-};
-// `into` holds the input before.
-struct ScanStep {
-  Index into;
-  Index queries;
-  Index keys;
-  Index steps;
-  Index weight;
-  Index skip;
-  size_t width;
-};
-// `gate` may have one number for each run of `up`.
-struct GateStep {
-  Index into;
-  Index gate;
-  Index up;
-  Activation activation;
-  float limit = 0;  // Of silu; 0 is none.
-};
-// A register of routing has 2 * used numbers a token: the number of an expert, its weight, the
-// number of the next.
-struct RouteStep {
-  Index into;
-  Index logits;
-  size_t used;
-  Index scales;  // Or kNone.
-};
-// The same from scores, which replace the logits.
-struct ChooseStep {
-  Index into;
-  Index logits;
-  size_t used;
-  Function scoring;
-  Index bias;    // Or kNone.
-  Index chosen;  // Or kNone; else it has the numbers of the experts.
-  size_t groups;
-  size_t groups_used;
-  bool normalizes;
-  float factor;
-  Index scales = kNone;
-};
-struct ApplyStep {
-  Index into;
-  Function function;
-};
-// `into` gets a number for each run of the two.
-struct DotStep {
-  Index into;
-  Index left;
-  Index right;
-};
-// Runs of `width` numbers: `shares` is (runs of from, runs of into), or kNone for all 1.
-struct MixStep {
-  Index into;
-  Index from;
-  Index shares;
-  size_t width;
-};
-// Shares are put on the stack. Models have up to 5 states.
-inline constexpr size_t kDepthMax = 64;
-// `from` has runs as wide as `into`.
-struct DepthAttentionStep {
-  Index into;
-  Index from;
-  Index weight;
-  size_t row;
-};
-// In place on `streams` numbers a token, or on streams + streams + streams * streams.
-struct ConnectStep {
-  Index into;
-  Index scales;
-  Index bias;
-  size_t streams;
-  size_t iterations;
-  float epsilon;
-};
-// A block's result goes to its first position, and 0 to all others. The weight has a row for each
-// position of a block. Blocks overlap if `values` is twice as wide as `into`.
-struct PoolStep {
-  Index into;
-  Index values;
-  Index gate;
-  Index weight;
-};
 // What an expert does between its matmuls: a gate with an Activation, situ, or relu2 without a gate.
 enum class ExpertForm : uint32_t { kGated, kSitu, kRelu2 };
-struct ExpertsStep {
-  Index into;
-  Index from;
-  Index routing;
-  size_t used;
-  Index gate_up;
-  Index down;
-  Activation activation;
-  Index statistics[2];
-  // A row for each expert.
-  Index gate_bias = kNone;
-  Index up_bias = kNone;
-  Index down_bias = kNone;
-  // A factor for each expert.
-  Index gate_scale = kNone;
-  Index up_scale = kNone;
-  // Set if the input of `down` has a Gram matrix; as that of a GramStep, before the experts are
-  // added.
-  Index hidden = kNone;
-  float limit = 0;  // As that of a GateStep.
-  ExpertForm form = ExpertForm::kGated;
-  // The softcaps of situ.
-  float gate_cap = 0;
-  float up_cap = 0;
 
-  // Matrices that `gate_up` has for each expert.
-  size_t Parts() const { return form == ExpertForm::kRelu2 ? 1 : 2; }
-};
-struct AddStep {
-  Index into;
-  Index left;
-  Index right;
-};
-struct LossStep {
-  Index into;
-  Index from;
-  Index weight;
-  Index targets;
-  float softcap;
-};
+// Neighbours of a RoPE are put on the stack. Models have 32.
+inline constexpr size_t kNeighbourPairsMax = 256;
+// Of a relative query. Models have 16.
+inline constexpr size_t kRelativeWidthMax = 64;
+// The shares of depth attention are put on the stack. Models have up to 5 states.
+inline constexpr size_t kDepthMax = 64;
+
 // A register times an output matrix, softcapped.
 struct Logits {
   Index from;
   Index weight;
   float softcap;
 };
-struct CompareStep {
-  Index into;
-  Index targets;
-  Logits file;
-  Logits source;
-  size_t first;  // The first position that is compared; 0 for the middle of the chunk.
 
-  size_t FirstCompared(size_t positions) const {
-    return first == 0 || first > positions / 2 ? positions / 2 : first;
-  }
-};
+// The types of fields in operations.inc.
+namespace field {
+using Register = Index;
+using Weight = Index;
+using Number = Index;  // Of a statistic or a table.
+using NumberPair = std::array<Index, 2>;
+using Size = size_t;   // At most kWidthMax.
+using Used = size_t;   // At most kUsedMax.
+using Count = size_t;  // Of any size.
+using Real = float;
+using Truth = bool;
+using Flag = bool;  // Never false in TypeScript.
+using ExpertActivation = Activation;
+using Scoring = Function;
+using quantd::Activation, quantd::Function, quantd::Pairing;
+}  // namespace field
 
-using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulStep, CollectStep,
-                          RopeStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
-                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep,
-                          GramStep, PutStep, ChooseStep, ApplyStep, DotStep, MixStep, ConnectStep,
-                          PoolStep, HeadGramStep, LogScaleStep, ClipStep, ScanStep,
-                          DepthAttentionStep>;
+#define STEP(Struct, kind, fields) struct Struct { fields };
+#define STEP_LIKE(Struct, kind, Other) struct Struct : Other {};
+#define FIELD(Type, name) field::Type name;
+#define OPTION(Type, name, absent) field::Type name = absent;
+#define ALIAS(Type, name, member)
+#define MEMBERS(declarations) declarations
+#include "layer/operations.inc"
+
+// The first argument is there only so that a comma can precede each of the others.
+template <typename, typename... Steps>
+using VariantOf = std::variant<Steps...>;
+
+#define STEP(Struct, kind, fields) , Struct
+#define STEP_LIKE(Struct, kind, Other) , Struct
+using Step = VariantOf<void
+#include "layer/operations.inc"
+                       >;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;

@@ -35,7 +35,7 @@ function listImports(file) {
     );
     for (const [, target] of imports) {
       const imported = join(dirname(path), target);
-      files.add(imported.startsWith('build/proto/') ? 'proto/peer/peer.proto' : imported);
+      if (!imported.startsWith('build/proto/')) files.add(imported);
     }
   }
   return [...files];

@@ -8,7 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { registerFields, weightFields } from '../../../proto/operands.ts';
+import { registerFields, weightFields } from '../../../proto/operations.ts';
 import type {
   Layer,
   LayerJob,

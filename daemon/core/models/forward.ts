@@ -5,14 +5,14 @@
  *
  * A register holds a fixed number of values per token (row-major: token after token, binary32). Operations are
  * carried out in order; what each one computes, to the bit, is kernels/contract/DET-1.md.
- * Read next: operations.ts, then kit/layer-builder.ts, with which a family writes such lists.
+ * Read next: kernels/layer/operations.inc, then kit/layer-builder.ts, with which a family writes such lists.
  */
 
+import type { Operation, Register, TensorName } from '../../../proto/operations.ts';
 import type { Microscaled } from '../checkpoint/microscaled.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import type { Operation, Register, TensorName } from './operations.ts';
 
-export type * from './operations.ts';
+export type * from '../../../proto/operations.ts';
 
 /** An input shared by several matmuls, whose column sums are collected once. */
 export interface Statistic {

@@ -7,7 +7,7 @@
  * never overlap, even within one operation: none may write over what it still reads.
  */
 
-import { registerFields } from '../../../../proto/operands.ts';
+import { registerFields } from '../../../../proto/operations.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Layer, Operation, Register } from '../forward.ts';
 
