@@ -353,17 +353,15 @@ function existenceText({ exists, private: isPrivate }: EventOf<'publish'>): stri
 }
 
 export function renderPublished(event: EventOf<'published'>): string[] {
-  const { repository, files, bytes, commit, url, deleted = 0 } = event;
-  const visibility =
-    event.private === undefined ? [] : [`${repository} is ${event.private ? 'private' : 'public'}`];
+  const { repository, files, bytes, uploadedBytes, commit, url, deleted = 0 } = event;
+  const visibility = `${repository} is ${event.private ? 'private' : 'public'}`;
   if (files + deleted === 0)
-    return [`everything is already uploaded, at commit ${commit}`, ...visibility];
+    return [`everything is already uploaded, at commit ${commit}`, visibility];
   const pruned = deleted === 0 ? '' : `, and deleted ${deleted}`;
-  const { uploadedBytes = bytes } = event;
   const size =
     uploadedBytes < bytes ? `${bytesText(uploadedBytes)} of ${bytesText(bytes)}` : bytesText(bytes);
   return [
     `sent     ${countedText(files, 'file')}, ${size}${pruned}, as commit ${commit}`,
-    [...visibility, url].join(': '),
+    `${visibility}: ${url}`,
   ];
 }

@@ -118,7 +118,7 @@ const refusals: Record<string, Refusal> = {
       ...['--max-buffer-size', '63MiB'],
     ],
     exit: 2,
-    said: /QD-1001[\s\S]*--max-buffer-size\) is below 64MiB/,
+    said: /QD-1001[\s\S]*--ram is below 64MiB/,
   },
   'two bounds of memory': {
     words: () => [

@@ -191,5 +191,5 @@ function keysToOpen(membership: Membership, state: ClusterState): readonly Netwo
 /** The name of the cluster in mDNS: means nothing to outsiders, and survives a change of the key. */
 export function serviceTag(membership: Membership, cluster: string): string {
   const digest = membership.ports.cryptography.sha256(new TextEncoder().encode(cluster));
-  return `_quantd-${Buffer.from(digest.subarray(0, 4)).toString('hex')}._udp.local`;
+  return `_quantd-${digest.subarray(0, 4).toHex()}._udp.local`;
 }

@@ -1,6 +1,6 @@
 /** Writes and checks the cluster owner's answer of proto/peer/package-request.ts. */
 
-import { fromHex, hex, joinBytes } from '../../proto/encoding/bytes.ts';
+import { hex, joinBytes } from '../../proto/encoding/bytes.ts';
 import { FaultError } from '../../proto/fault.ts';
 import {
   type PackageHeader,
@@ -42,7 +42,13 @@ export function openPackage(answer: Uint8Array, owner: PeerId): VersionedPackage
   const { version, signature } = header;
   const bytes = answer.subarray(end);
   const signed = signedPackage(version, hex(cryptography.sha256(bytes)));
-  if (cryptography.verify(publicKeyOf(owner) ?? new Uint8Array(), signed, fromHex(signature)))
+  if (
+    cryptography.verify(
+      publicKeyOf(owner) ?? new Uint8Array(),
+      signed,
+      Uint8Array.fromHex(signature),
+    )
+  )
     return { version, bytes };
   throw new FaultError(upgradeFaults.notSigned);
 }

@@ -16,8 +16,8 @@ void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
 // The name under which the hash of HashFarValues is stored, beside those of the formats.
 inline constexpr char kFarValues[] = "far values";
 
-// SHA-256 of the affine formats' blocks for outliers with zero importance. It is separate because
-// 0.1.0 computes different blocks only for these.
+// SHA-256 of the affine formats' blocks for outliers with zero importance. Journals and lockfiles
+// do not record it, so whoever changes these blocks must also give HashKernel such a sample.
 void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 inline constexpr char kRefined[] = "refined";

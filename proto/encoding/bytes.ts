@@ -19,16 +19,10 @@ export function joinNumbers(parts: readonly Int32Array[]): Int32Array {
 
 /** Lower-case hexadecimal, two digits a byte. */
 export function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex');
+  return bytes.toHex();
 }
 
 /** Base64 in its usual alphabet, with padding. */
 export function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
-}
-
-/** The bytes of hexadecimal digits, which the caller has checked. */
-export function fromHex(digits: string): Uint8Array {
-  if (!/^([0-9a-f]{2})*$/.test(digits)) throw new Error('hexadecimal digits must come in pairs');
-  return new Uint8Array(Buffer.from(digits, 'hex'));
+  return bytes.toBase64();
 }

@@ -196,12 +196,11 @@ export type RunEvent =
   | {
       readonly type: 'published';
       readonly repository: string;
-      /** Absent in the records of runs before 0.10.0. */
-      readonly private?: boolean;
+      readonly private: boolean;
       readonly commit: string;
       readonly url: string;
-      /** What has crossed the line: less than `bytes` if the hub had parts of the files. Absent before 0.10.0. */
-      readonly uploadedBytes?: number;
+      /** What has crossed the line: less than `bytes` if the hub had parts of the files. */
+      readonly uploadedBytes: number;
       /** The number of files that `--prune` has deleted. */
       readonly deleted?: number;
       readonly files: number;

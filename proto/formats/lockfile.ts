@@ -272,6 +272,8 @@ export type LockedRun = z.infer<typeof lockedRun>;
 export type LockFile = z.infer<typeof lockFile> & {
   /** Not stored: what the tensors were made with that today's code lacks. If there is any, it cannot make them. */
   readonly retired?: readonly string[];
+  /** Not stored: whether today's code can make its blocks, but not its imatrix. */
+  readonly isCalibratedInFloats?: boolean;
 };
 export type LockSignature = z.infer<typeof lockSignature>;
 

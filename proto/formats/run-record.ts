@@ -80,7 +80,8 @@ export interface TypedCommand {
 export interface Publication {
   /** `org/name`. */
   readonly repository: string;
-  readonly private?: boolean | undefined;
+  /** Unknown for runs before 0.10.0. */
+  readonly private?: boolean;
   readonly commit: string;
   readonly url: string;
 }

@@ -1,5 +1,5 @@
 /**
- * Reads a lockfile of formats 1 to 8 as one of today's. No other code knows those formats.
+ * Reads a lockfile of an earlier format as one of today's. No other code knows those formats.
  *
  *   JSON ──▶ earlierLockFile ──▶ upgradeLockFile ──▶ LockFile
  *
@@ -7,8 +7,9 @@
  */
 
 import * as z from 'zod';
+import { defects } from '../defects.ts';
 import { lockedCalibrationOptions, lockedOptions, type ReleaseOptions } from './locked-options.ts';
-import { type LockFile, lockFile, type PureLock } from './lockfile.ts';
+import { LOCK_SCHEMA, type LockFile, lockFile, type PureLock } from './lockfile.ts';
 import { findSteps, storedRecipe, upgradeRecipe } from './upgrade-recipe.ts';
 
 /** Today's options and the retired ones, which `upgradeOptions` removes. */
@@ -56,7 +57,17 @@ export function upgradeLockFile({ lock, run }: z.infer<typeof earlierLockFile>):
     lock: { ...unchanged, ...upgraded },
     run: { ...run, commit },
     retired: listRetired(lock),
+    // Only 0.1.0 lists no operations.
+    isCalibratedInFloats: lock.calibration && lock.contracts.measuring.operations === undefined,
   };
+}
+
+/** The defects that making the release again may meet. Earlier formats do not list all of theirs. */
+export function listAllowedDefects({ schema, options: { allow = [] } }: PureLock): string[] {
+  // Allowing an overflow would change types.
+  const unlisted = Object.values(defects).filter((kind) => kind !== defects.overflow);
+  const codes = schema < LOCK_SCHEMA ? unlisted.map(({ code }) => code) : [];
+  return [...new Set([...allow, ...codes])];
 }
 
 function upgradeOptions(lock: EarlierLock): ReleaseOptions {

@@ -9,7 +9,7 @@
 
 import protobuf from 'protobufjs/minimal.js';
 import { tables as made } from '../../build/proto/peer.js';
-import { fromHex, hex, joinBytes } from '../encoding/bytes.ts';
+import { hex, joinBytes } from '../encoding/bytes.ts';
 import { FaultError, reasonOf } from '../fault.ts';
 import { peerFaults } from './peer-faults.ts';
 import {
@@ -167,7 +167,7 @@ function writeField(writer: protobuf.Writer, field: FieldTable, value: Value): v
   } else if (type === 'string')
     writer.string(field.sentence ? cut(field, String(value)) : String(value));
   else if (type === 'bytes') writer.bytes(value as Uint8Array);
-  else if (type === 'hex') writer.bytes(fromHex(String(value)));
+  else if (type === 'hex') writer.bytes(Uint8Array.fromHex(String(value)));
   else if (type === 'digests') writer.bytes(joinBytes(value as readonly Uint8Array[]));
   else if (type === 'double') writer.double(Number(value));
   else writer.uint64(Number(value));

@@ -86,8 +86,6 @@ const GPU_INDEX_MAX = 15;
 const BITS_PER_SECOND_MIN = 1e6;
 // An agreement to models that nobody has named yet must not be one to any amount of data.
 const DAILY_DOWNLOAD_BYTES = 50 * 1024 ** 3;
-// The option has two names on the command line.
-const RAM_OPTION = '--ram (or --max-buffer-size)';
 
 /** `--daily-download` for `dailyDownload`. */
 export const flagOf = (name: LimitName): string =>
@@ -156,8 +154,8 @@ function parseBytes(text: string, flag: string): number {
 }
 
 function parseRam(text: string): number {
-  const bytes = parseBytes(text, RAM_OPTION);
-  if (bytes < RAM_BYTES_MIN) throw badOption(RAM_OPTION, 'is below 64MiB');
+  const bytes = parseBytes(text, '--ram');
+  if (bytes < RAM_BYTES_MIN) throw badOption('--ram', 'is below 64MiB');
   return bytes;
 }
 

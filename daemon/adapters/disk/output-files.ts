@@ -334,7 +334,7 @@ class DiskOutput implements OutputFile {
   }
 
   async digest(): Promise<string> {
-    return Buffer.from(await this.#hasher.sha256File(this.#path)).toString('hex');
+    return (await this.#hasher.sha256File(this.#path)).toHex();
   }
 
   async close(): Promise<void> {

@@ -61,7 +61,7 @@ export class HubCache {
       const named = basename((await orNothing(readlink(place))) ?? '');
       // Where commits are SHA-256, so are the ids of small files, which are not those of their content.
       const isNamed = COMMIT.test(named) && !(SHA256.test(commit) && size <= GIT_BYTES_MAX);
-      const oid = isNamed ? named : Buffer.from(await hashFile(place)).toString('hex');
+      const oid = isNamed ? named : (await hashFile(place)).toHex();
       const digest = SHA256.test(oid) ? { lfs: { oid, size } } : { oid };
       const path = system.toPortablePath(relative(root, place));
       files.set(path, fileOfEntry({ path, size, ...digest }));

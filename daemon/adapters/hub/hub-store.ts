@@ -260,7 +260,7 @@ export class HubStore {
   async #hash(file: HubFile, path: string, signal?: AbortSignal): Promise<string> {
     return file.sha256 === undefined
       ? await computeDigest(file, createReadStream(path, { signal, highWaterMark: FRAGMENT_BYTES }))
-      : Buffer.from(await this.hashFile(path, signal)).toString('hex');
+      : (await this.hashFile(path, signal)).toHex();
   }
 
   async #compare(file: HubFile, found: string): Promise<void> {

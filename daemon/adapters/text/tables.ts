@@ -7,9 +7,8 @@
  */
 
 import { pipeline, type Readable } from 'node:stream';
-import { brotliDecompressSync, gunzipSync } from 'node:zlib';
+import { brotliDecompressSync, gunzipSync, zstdDecompressSync } from 'node:zlib';
 import { CsvError, parse } from 'csv-parse';
-import { decompress as unzstd } from 'fzstd';
 import {
   type Compressors,
   parquetMetadataAsync,
@@ -221,12 +220,7 @@ const compressors: Compressors = {
     snappyUncompress(input, page);
     return page;
   },
-  ZSTD: (input, bytes) => {
-    const page = new Uint8Array(pageBytes(bytes));
-    // fzstd compares its buffer with a number, which would first turn every byte into text.
-    unzstd(input, Object.assign(page.subarray(), { valueOf: () => 0 }));
-    return page;
-  },
+  ZSTD: (input, bytes) => zstdDecompressSync(input, { maxOutputLength: pageBytes(bytes) || 1 }),
   GZIP: (input, bytes) => gunzipSync(input, { maxOutputLength: pageBytes(bytes) || 1 }),
   BROTLI: (input, bytes) => brotliDecompressSync(input, { maxOutputLength: pageBytes(bytes) || 1 }),
 };

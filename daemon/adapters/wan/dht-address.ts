@@ -17,8 +17,8 @@ registry.addProtocol({
   code: CODE,
   name: 'hole',
   size: KEY_BITS,
-  valueToBytes: (text) => Uint8Array.from(Buffer.from(text, 'hex')),
-  bytesToValue: (bytes) => Buffer.from(bytes).toString('hex'),
+  valueToBytes: (text) => Uint8Array.fromHex(text),
+  bytesToValue: (bytes) => bytes.toHex(),
   validate: (text) => {
     if (!/^[0-9a-f]{64}$/.test(text)) throw new Error('a DHT address has 64 hex digits');
   },
@@ -28,7 +28,7 @@ registry.addProtocol({
 export function dhtAddressOf(key: Uint8Array, node: string | undefined): Multiaddr {
   const [host, port] = node?.split(':') ?? [];
   const before = node === undefined ? '' : `/ip4/${host}/udp/${port}`;
-  return multiaddr(`${before}/hole/${Buffer.from(key).toString('hex')}`);
+  return multiaddr(`${before}/hole/${key.toHex()}`);
 }
 
 export function keyIn(address: Multiaddr): string | undefined {

@@ -4,7 +4,7 @@
  *   the sums without Gram matrices, then the SHA-256 of each finished one; zeros if no token has reached it
  */
 
-import { fromHex, hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -23,7 +23,9 @@ export function encodeFinishedSums(
   sums: Uint8Array,
   entries: readonly LockedGram[],
 ): Uint8Array {
-  const digests = entries.flatMap((entry) => entry.digests).map((one) => fromHex(one ?? NO_DIGEST));
+  const digests = entries
+    .flatMap((entry) => entry.digests)
+    .map((one) => Uint8Array.fromHex(one ?? NO_DIGEST));
   return joinBytes([sums.subarray(0, gramOffset(statistics)), ...digests]);
 }
 

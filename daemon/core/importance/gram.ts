@@ -7,7 +7,6 @@
  * docs/internals/refine.md defines the numbers.
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { categoryOf } from '../models/categories.ts';
@@ -152,7 +151,8 @@ export function gramOf(entries: readonly LockedGram[]): GramOf {
     const [digest] = entry.digests;
     for (const name of entry.tensors) {
       if (entry.headWidth === undefined) inputs.set(name, entry);
-      else if (digest) heads.set(name, { digest: fromHex(digest), width: entry.headWidth });
+      else if (digest)
+        heads.set(name, { digest: Uint8Array.fromHex(digest), width: entry.headWidth });
     }
   }
   return (tensor, columns, matrix) => {
@@ -160,7 +160,7 @@ export function gramOf(entries: readonly LockedGram[]): GramOf {
     if (entry?.columns !== columns) return undefined;
     const digest = entry.digests[entry.digests.length === 1 ? 0 : matrix];
     return digest
-      ? { digest: fromHex(digest), span: entry.span, heads: heads.get(tensor) }
+      ? { digest: Uint8Array.fromHex(digest), span: entry.span, heads: heads.get(tensor) }
       : undefined;
   };
 }

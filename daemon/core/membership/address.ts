@@ -43,7 +43,7 @@ export function writeAddress(writer: ByteWriter, text: string): void {
   const place = parsePlace(text);
   if (place !== undefined) {
     writer.u8(place.node === undefined ? PLACE : OWN_PLACE);
-    writer.fixed(Uint8Array.from(Buffer.from(place.key, 'hex')), KEY_BYTES);
+    writer.fixed(Uint8Array.fromHex(place.key), KEY_BYTES);
     if (place.node !== undefined) {
       writer.fixed(Uint8Array.from(place.node.host.split('.'), Number), 4).u16(place.node.port);
     }
@@ -68,7 +68,7 @@ export function readAddress(reader: ByteReader): string {
 }
 
 function readPlace(reader: ByteReader, kind: typeof PLACE | typeof OWN_PLACE): string {
-  const key = Buffer.from(reader.fixed(KEY_BYTES)).toString('hex');
+  const key = reader.fixed(KEY_BYTES).toHex();
   if (kind === PLACE) return placeText({ key, node: undefined });
   const node = { kind: IP4, host: reader.fixed(4).join('.'), port: reader.u16() } as const;
   const text = placeText({ key, node });

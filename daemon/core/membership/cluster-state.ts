@@ -4,7 +4,6 @@
  *   ClusterState ──▶ stateToFile ──▶ JSON ──▶ stateFromFile ──▶ ClusterState
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   CLUSTER_FILE_VERSION,
@@ -59,11 +58,11 @@ export function stateFromFile(value: unknown): ClusterState {
   if (publicKeyOf(cluster) === undefined) throw damaged('the name of the cluster is not a peer id');
   return {
     cluster,
-    networkKeys: networkKeys.map(({ epoch, key }) => ({ epoch, key: fromHex(key) })),
-    records: records.map(fromHex),
+    networkKeys: networkKeys.map(({ epoch, key }) => ({ epoch, key: Uint8Array.fromHex(key) })),
+    records: records.map(Uint8Array.fromHex),
     invites: invites.map(({ boundTo, ...invite }) => ({
       ...invite,
-      verifier: fromHex(invite.verifier),
+      verifier: Uint8Array.fromHex(invite.verifier),
       boundTo,
     })),
     addresses,

@@ -7,7 +7,6 @@
  * The handshake has proven both peer ids by then. The layout is in docs/internals/membership-format.md.
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../ids/unit-id.ts';
@@ -63,7 +62,7 @@ export function proofMessage(
 export function encodeJoinRequest(request: JoinRequest): Uint8Array {
   return new ByteWriter()
     .u8(VERSION)
-    .fixed(fromHex(request.invite), INVITE_ID_BYTES)
+    .fixed(Uint8Array.fromHex(request.invite), INVITE_ID_BYTES)
     .fixed(request.nonce, NONCE_BYTES)
     .fixed(request.proof, PROOF_BYTES)
     .text(request.name)

@@ -7,7 +7,7 @@
  * check every record, wherever it comes from. The layout is in docs/internals/membership-format.md.
  */
 
-import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
@@ -88,12 +88,12 @@ function encodeRecord(record: MemberRecord): Uint8Array {
     .fixed(keyOf(record.cluster), PUBLIC_KEY_BYTES)
     .u64(record.sequence);
   if (record.kind === 'revoke-invite') {
-    return writer.fixed(fromHex(record.invite), INVITE_ID_BYTES).finish();
+    return writer.fixed(Uint8Array.fromHex(record.invite), INVITE_ID_BYTES).finish();
   }
   writer.fixed(keyOf(record.peer), PUBLIC_KEY_BYTES);
   if (record.kind === 'admit') {
     writeRole(writer, record.role);
-    writer.fixed(fromHex(record.invite), INVITE_ID_BYTES).text(record.name);
+    writer.fixed(Uint8Array.fromHex(record.invite), INVITE_ID_BYTES).text(record.name);
   }
   return writer.finish();
 }

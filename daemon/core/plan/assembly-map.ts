@@ -10,7 +10,6 @@
  * header, the length and the units, so that one id cannot mean different bytes on two machines.
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { Assemble } from '../../../proto/peer/peer-messages.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
 import { hex, outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
@@ -47,7 +46,7 @@ export function assemblyMap({ layout, extents }: MappedOutput): Uint8Array {
   for (const extent of extents) {
     view.setBigUint64(at, BigInt(extent.offset), true);
     view.setBigUint64(at + 8, BigInt(extent.bytes), true);
-    bytes.set(fromHex(extent.unit), at + 16);
+    bytes.set(Uint8Array.fromHex(extent.unit), at + 16);
     at += RUN_BYTES;
   }
   return bytes;

@@ -22,7 +22,7 @@
  * `check` is the first four bytes of the SHA-256 of the record's other bytes.
  */
 
-import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { type OutputExtentIndex, outputExtentIndex } from './extent-list.ts';
 
@@ -51,7 +51,7 @@ export function journalHead(
   new DataView(bytes.buffer).setUint32(40, extentCount, true);
   const head = withCheck(sha256, bytes);
   if (arithmetic === undefined) return head;
-  const named = { extent: ARITHMETIC_INDEX, digest: fromHex(arithmetic) };
+  const named = { extent: ARITHMETIC_INDEX, digest: Uint8Array.fromHex(arithmetic) };
   return joinBytes([head, encodeRecords(sha256, [named])]);
 }
 
@@ -70,7 +70,7 @@ export function lostRecords(sha256: Sha256, extents: readonly OutputExtentIndex[
 
 /** @param download its id, 64 hex digits; undefined records that it has been verified */
 export function downloadRecord(sha256: Sha256, download: string | undefined): Uint8Array {
-  const digest = download === undefined ? NOT_STORED : fromHex(download);
+  const digest = download === undefined ? NOT_STORED : Uint8Array.fromHex(download);
   return encodeRecords(sha256, [{ extent: DOWNLOAD_INDEX, digest }]);
 }
 

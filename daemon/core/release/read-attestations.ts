@@ -4,7 +4,6 @@
  *   line ──▶ readAttestation ──▶ unit ids and digests, or a fault
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type AttestationLine, attestationLine } from '../../../proto/formats/lockfile.ts';
 import { publicKeyOf } from '../membership/peer-id.ts';
@@ -32,7 +31,7 @@ export function readAttestation(line: string, number: number, verify: Verify): A
   const key = publicKeyOf(peer);
   if (key === undefined) throw bad(`${JSON.stringify(peer)} is not a peer id`);
   const signed = decodeBase64(signature, SIGNATURE_BYTES);
-  const made = units.map(([unit, digest]) => ({ unit, digest: fromHex(digest) }));
+  const made = units.map(([unit, digest]) => ({ unit, digest: Uint8Array.fromHex(digest) }));
   if (signed !== undefined && verify(key, attestedBytes(made), signed)) return attested;
   throw bad(`${peer} has not signed it`);
 }

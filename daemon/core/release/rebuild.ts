@@ -4,9 +4,9 @@
  *   PureLock + where its inputs are on this machine ──▶ requestFromLock ──▶ ReleaseRequest
  */
 
-import { defects } from '../../../proto/defects.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type LockedText, type PureLock } from '../../../proto/formats/lockfile.ts';
+import { listAllowedDefects } from '../../../proto/formats/upgrade-lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { releaseFaults } from './faults.ts';
 
@@ -23,11 +23,6 @@ export interface RebuildPaths {
   readonly imatrix: string | undefined;
 }
 
-/** Earlier versions made files with these defects without being asked. Allowing an overflow would change types. */
-const DEFECTS_OF_SOURCES = Object.values(defects).flatMap((kind) =>
-  kind === defects.overflow ? [] : kind.code,
-);
-
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
   const { calibration, imatrix } = lock;
   const { source, mtp, out } = paths;
@@ -37,7 +32,7 @@ export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseReq
     ...(mtp && { mtp }),
     kind: 'release',
     out,
-    allow: [...new Set([...(lock.options.allow ?? []), ...DEFECTS_OF_SOURCES])],
+    allow: listAllowedDefects(lock),
     lockedKv: lock.options.overrideKv,
     overwrite: false,
   } satisfies Partial<ReleaseRequest>;

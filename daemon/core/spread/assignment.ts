@@ -5,7 +5,6 @@
  */
 
 import { type Assignment, assignment, type SpreadRequest } from '../../../proto/assignment.ts';
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type {
   Assign,
@@ -96,7 +95,7 @@ export function hashResult(
 /** A result as one unit, so that it is signed and compared like any other. */
 export function signedDelivery(run: RunId, digest: string, sha256: Sha256): MadeUnit[] {
   const unit = hex(sha256(new TextEncoder().encode(`delivery of run ${run}`)));
-  return [{ unit, digest: fromHex(digest) }];
+  return [{ unit, digest: Uint8Array.fromHex(digest) }];
 }
 
 export const encodeJson = (value: unknown): Uint8Array =>

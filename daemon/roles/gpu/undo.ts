@@ -1,6 +1,5 @@
 /** Deletes what an undo log lists. Every step may be repeated, so a crash in between needs no care. */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { UndoEntry, UndoEntryOf } from '../../../proto/formats/undo-log.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -76,8 +75,8 @@ async function discardRemote(
   { placements, network }: DiscardPorts,
 ): Promise<void> {
   const record = new PlacementRecord(await placements.open(release));
-  await record.markSuspect({ id: fromHex(id) });
-  await record.remove({ id: fromHex(id) });
+  await record.markSuspect({ id: Uint8Array.fromHex(id) });
+  await record.remove({ id: Uint8Array.fromHex(id) });
   void network()
     ?.call(peer, { kind: 'close', output: { release, file }, erase: true })
     .catch(() => undefined);

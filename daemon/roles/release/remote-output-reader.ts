@@ -7,7 +7,6 @@
  * whole file compares it. Read next: sealed-outputs.ts (the other end).
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { RemoteOutput } from '../../../proto/formats/remote-outputs-record.ts';
 import type { Clock, Network } from '../../ports/index.ts';
@@ -98,7 +97,7 @@ export class RemoteOutputReader {
     const { network, clock } = this.#ports;
     if (network === undefined) throw this.#away('this machine is not in a cluster: run quantd up');
     const bytes = new Uint8Array(Math.min(most, size - offset));
-    const output = { run: this.#release, id: fromHex(id) };
+    const output = { run: this.#release, id: Uint8Array.fromHex(id) };
     const blob = { kind: 'output', ...output, offset, bytes: bytes.length } as const;
     try {
       const pull = () => network.pull([peer], blob, bytes, { signal });

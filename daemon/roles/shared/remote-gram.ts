@@ -6,7 +6,6 @@
  * Gram matrices are about as large as the weights, and nearly all are only used where they were measured.
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
@@ -93,7 +92,7 @@ export class RemoteGram {
   async #pull(name: string, { home, run, bytes }: RemoteMatrix, signal: AbortSignal) {
     const { network, provenance } = this.#parts;
     if (network === undefined || provenance.hasLostGram) return undefined;
-    const [ports, digest] = [{ ...this.#parts, network }, fromHex(name)];
+    const [ports, digest] = [{ ...this.#parts, network }, Uint8Array.fromHex(name)];
     const blob = { kind: 'importance', run, digest, bytes } as const;
     return await pullChecked(ports, [home], blob, digest, signal, PATIENCE).catch(() => undefined);
   }

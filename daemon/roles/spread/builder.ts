@@ -7,7 +7,7 @@
  */
 
 import type { Assignment } from '../../../proto/assignment.ts';
-import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
+import { hex } from '../../../proto/encoding/bytes.ts';
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import type {
   Assign,
@@ -204,7 +204,7 @@ export class Builder {
       readText: ({ bytes, sha256 }) => {
         const blob = { kind: 'assigned', run, bytes, fileDigest: sha256, offset: 0 } as const;
         const ports = { ...this.#ports, network: links };
-        return pullChecked(ports, [caller], blob, fromHex(sha256), signal);
+        return pullChecked(ports, [caller], blob, Uint8Array.fromHex(sha256), signal);
       },
       onProgress: (progress) => work.part({ kind: 'assign', progress }),
     });

@@ -4,7 +4,6 @@
  *   the source's headers + Delivery ──▶ collect-delivery.ts ──▶ release.ts writes card, lockfile and signature
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { PeerWork, Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Delivery, Makers } from '../../../proto/formats/spread-record.ts';
@@ -104,7 +103,7 @@ function keepAttestations(
       const { peer, units, signature } = readAttestation(line, at + 1, verify);
       const signed = decodeBase64(signature, SIGNATURE_BYTES);
       if (!signed || units.some(([unit, digest]) => digests.get(unit) !== digest)) continue;
-      const made = units.map(([unit, digest]) => ({ unit, digest: fromHex(digest) }));
+      const made = units.map(([unit, digest]) => ({ unit, digest: Uint8Array.fromHex(digest) }));
       run.onAttested?.({ peer, made, signature: signed });
     } catch (error) {
       if (!(error instanceof FaultError)) throw error;

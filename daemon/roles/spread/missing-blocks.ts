@@ -6,7 +6,7 @@
  * Either way, only bytes with the delivered digest are written.
  */
 
-import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
+import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Delivery } from '../../../proto/formats/spread-record.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Task } from '../../core/plan/plan.ts';
@@ -134,7 +134,7 @@ export class MissingBlocks {
 
   async #write({ sha256, places }: MissingPart, bytes: Uint8Array): Promise<void> {
     for (const { assembler, extent } of places) {
-      await assembler.write(extent, bytes, fromHex(sha256));
+      await assembler.write(extent, bytes, Uint8Array.fromHex(sha256));
       if (assembler.bytesPending >= COMMIT_BYTES) await assembler.commit();
     }
     if (this.#parts.delete(keyOf(sha256, bytes.length)))

@@ -4,7 +4,6 @@
  *   range ──▶ its fragments, from their keeper or else from the hub ──▶ compared with the digests that the keeper hashed
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FRAGMENT_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
 import { differsFromEarlier } from '../../../proto/source-changed.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
@@ -151,7 +150,7 @@ export class PooledReader implements PooledWeights {
   async #pull(keeper: ConnectedPeer['peer'], piece: FilePiece, cover: Cover, signal: AbortSignal) {
     const { network, openFolder, sha256 } = this.#parts;
     const { bytes, fragments, start, end } = cover;
-    const [run, key] = [await openFolder(), fromHex(fragmentKey(sha256, piece))];
+    const [run, key] = [await openFolder(), Uint8Array.fromHex(fragmentKey(sha256, piece))];
     const offset = cover.offset - piece.offset;
     const [fragmentDigest] = fragments;
     if (fragmentDigest && fragments.length === 1 && end - start <= SLICE_SHARE_MAX * bytes) {

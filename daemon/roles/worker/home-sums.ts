@@ -6,7 +6,6 @@
  * They survive a restart of either machine. Read next: pass/held-sums.ts, the other end.
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import type { KeptSums, RunId } from '../../../proto/peer/peer-messages.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -75,7 +74,12 @@ export class HomeSums {
       .filter(({ leftOut }) => leftOut.length <= mostOf('KeptSums', 'leftOut'))
       .slice(0, mostOf('ListedSums', 'parts'))
       .map(({ groups, name, ...file }) => {
-        return { ...file, first: groups[0] ?? 0, groups: groups.length, digest: fromHex(name) };
+        return {
+          ...file,
+          first: groups[0] ?? 0,
+          groups: groups.length,
+          digest: Uint8Array.fromHex(name),
+        };
       });
   }
 

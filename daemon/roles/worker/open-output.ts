@@ -6,7 +6,7 @@
  * It is open as long as the call `assemble` lasts. The file stays on the disk. Read next: outputs/assembler.ts.
  */
 
-import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
+import { hex } from '../../../proto/encoding/bytes.ts';
 import type {
   Assemble,
   Confirm,
@@ -240,7 +240,12 @@ export class OpenOutput {
     await this.#commit(assembler);
     if (isWhole() && (await assembler.verify(count, this.#signal)).length === 0) {
       const path = this.#ports.folders.path(output.release, output.file);
-      return { kind: 'seal', bytes: fileBytes, digest: fromHex(await assembler.seal()), path };
+      return {
+        kind: 'seal',
+        bytes: fileBytes,
+        digest: Uint8Array.fromHex(await assembler.seal()),
+        path,
+      };
     }
     this.#sealing = undefined;
     return { kind: 'seal', bytes: 0, stored: extentBits(assembler.storedExtents(), extentCount) };

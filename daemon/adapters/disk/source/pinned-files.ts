@@ -166,7 +166,7 @@ export class PinnedFiles {
       const before = compare(pin, await this.#stat(file));
       const cached = await this.#cache?.find(path, before);
       const hashFile = () => this.#options.hashFile(path, signal, onDone);
-      const digest = cached ?? Buffer.from(await faultsOf(file, hashFile)).toString('hex');
+      const digest = cached ?? (await faultsOf(file, hashFile)).toHex();
       if (pin.digest !== undefined && digest !== pin.digest)
         throw fail(pin, new SourceModified(file));
       if (!isSame(before, compare(pin, await this.#stat(file)))) continue;

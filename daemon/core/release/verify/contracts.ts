@@ -53,8 +53,7 @@ export function checkQuantizing(file: LockFile, { selfTests }: Pick<Program, 'se
 export function checkContracts(file: LockFile, program: Program): Finding[] {
   checkQuantizing(file, program);
   const { name, operations } = file.lock.contracts.measuring;
-  // Only 0.1.0 lists no operations.
-  if (operations === undefined && file.lock.calibration !== undefined)
+  if (file.isCalibratedInFloats)
     throw otherContract(file, { key: 'measuring', why: 'it was calibrated in floating point' });
   checkPairs(file, [
     ['measuring.name', name, CONTRACT],
