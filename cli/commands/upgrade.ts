@@ -15,6 +15,11 @@ export async function upgrade(client: Client, json = false): Promise<void> {
   const successor = restarts ? await waitForSuccessor(dataDirectory, pid, START_MS_MAX) : undefined;
   if (json) return printJson({ type: 'upgraded', ...upgraded });
   if (from === to) return print([`quantd ${to} is already the coordinator's version`]);
+  if (upgraded.waitsForRuns)
+    return print([
+      `installed quantd ${to}`,
+      `The daemon stays at ${from} until its runs have ended.`,
+    ]);
   const rejoin = restarts ? 'It is still starting; see quantd logs.' : 'To rejoin: quantd join';
   print([
     `upgraded quantd from ${from} to ${to}`,

@@ -8,7 +8,7 @@
   # rest, except for Path and the Start menu. It is one block, so a truncated copy does not parse, and
   # it leaves no variables in the session. It must run in Windows PowerShell 5.1, and stay ASCII.
   [CmdletBinding(PositionalBinding = $false)]
-  param([Parameter(Position = 0)][string]$Source, [string]$Sha256, [switch]$Uninstall)
+  param([Parameter(Position = 0)][string]$Source, [string]$Sha256, [switch]$Uninstall, [switch]$Upgrade)
 
   # `npm run package` and `quantd up --lan` fill these in.
   $package_name=''
@@ -266,6 +266,8 @@
   function Install-Quantd {
     New-TemporaryFolder
     $package, $installer = Get-Installer
+    # For `quantd upgrade` of an earlier version whose Node is too old, so it never changes.
+    if ($Upgrade) { return Invoke-Installer (Get-Node) @($installer, 'upgrade', $folder, $package) }
     Invoke-Installer (Get-Node) @($installer, 'install', $folder, $package)
     $env:Path = Edit-PathList $env:Path $true
     if (!$env:QUANTD_NO_MODIFY_PATH) {

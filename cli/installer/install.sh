@@ -279,7 +279,7 @@ install_quantd() {
   require_writable "$HOME/.local/bin"
   fetch_installer
   provide_node
-  "$node" "$installer" install "$folder" "$package" </dev/null
+  "$node" "$installer" $action "$folder" "$package" </dev/null
 }
 
 uninstall_quantd() {
@@ -308,6 +308,8 @@ main() {
     case $1 in
       -h | --help) usage && return ;;
       --uninstall) action=uninstall ;;
+      # For `quantd upgrade` of an earlier version whose Node is too old, so it never changes.
+      --upgrade) action=upgrade ;;
       --sha256=?*) sha256=${1#*=} ;;
       --sha256)
         [ -n "${2:-}" ] || fail_usage "--sha256 needs a digest"
@@ -331,7 +333,7 @@ main() {
   trap clean_up EXIT
   trap 'exit 130' HUP INT TERM
   detect_platform
-  if [ $action = install ]; then install_quantd; else uninstall_quantd; fi
+  if [ $action = uninstall ]; then uninstall_quantd; else install_quantd; fi
 }
 
 { main "$@"; }

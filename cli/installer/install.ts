@@ -117,7 +117,7 @@ async function switchTo(files: OwnFiles, layout: Layout, tarball: Buffer): Promi
     stageInstaller(files, layout, home, tarball);
     if (isWindows) files.stage(layout.supervisor, readFileSync(join(home, 'build/supervisor.mjs')));
     files.stage(layout.command, commandText(layout, node), 0o755);
-    files.stage(layout.entry, entryText(layout, basename(home), nodeMin));
+    files.stage(layout.entry, entryText(layout, basename(home), { node, nodeMin }));
     await files.commit();
     return { version, home, node };
   } catch (error) {

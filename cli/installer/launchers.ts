@@ -16,11 +16,26 @@ export function installCommand({ script }: Layout): string {
     : `sh ${shellWord(script)}`;
 }
 
-/** The command may fall back on any Node in PATH, so this file checks the version, in syntax that old ones read. */
-export function entryText(layout: Layout, versionFolder: string, nodeMin: string): string {
+/**
+ * The command may fall back on any Node in PATH, so this file checks the version, in syntax that old ones read. A service,
+ * and a command that outlasts an upgrade, still name the earlier Node; this file hands them over to the installer's.
+ */
+export function entryText(
+  layout: Layout,
+  versionFolder: string,
+  { node, nodeMin }: { readonly node: string; readonly nodeMin: string },
+): string {
   const advice = `is too old for quantd. To get a newer one, run: ${installCommand(layout)}`;
   return `// ${MARK}.
 if (process.versions.node.localeCompare(${JSON.stringify(nodeMin)}, 'en', { numeric: true }) < 0) {
+  const fs = require('fs');
+  const node = ${JSON.stringify(node)};
+  if (fs.existsSync(node) && fs.realpathSync(node) !== fs.realpathSync(process.execPath)) {
+    const args = process.argv.slice(1);
+    if (process.platform !== 'win32' && process.execve) process.execve(node, [node].concat(args), process.env);
+    const status = require('child_process').spawnSync(node, args, { stdio: 'inherit' }).status;
+    process.exit(status === null ? 3 : status);
+  }
   console.error('error: Node ' + process.versions.node + ${JSON.stringify(` ${advice}`)});
   process.exit(3);
 }

@@ -51,16 +51,21 @@ export function anonymousBytes(pid: number): number {
 }
 
 /** Installs a package into a home of its own, as install.sh does. @returns what stands for `quantd` there */
-export function installInto(home: string, tarball: string): Installation {
+export function installInto(
+  home: string,
+  tarball: string,
+  { script = join(providePackage(), 'install.sh'), variables = {} } = {},
+): Installation {
   mkdirSync(home, { recursive: true });
   const environment = {
     HOME: home,
     XDG_CONFIG_HOME: home,
     XDG_DATA_HOME: home,
     QUANTD_NO_MODIFY_PATH: '1',
+    ...variables,
   };
   const env = { ...process.env, ...environment, QUANTD_DATA: join(home, 'unused') };
-  execFileSync('sh', [join(providePackage(), 'install.sh'), tarball], { env });
+  execFileSync('sh', [script, tarball], { env });
   return { program: [join(home, '.local/bin/quantd')], environment };
 }
 

@@ -37,6 +37,8 @@ const LOOK_MS = 2000;
 // A broken link is soon back, but each attempt downloads the package. So the wait doubles.
 const RETRY_MS_MIN = 5000;
 const RETRY_MS_MAX = 15 * 60_000;
+// A failed installer would mostly fail again, and may have downloaded a Node for it.
+const RETRY_INSTALLER_MS = 24 * 60 * 60_000;
 const DOWNLOAD_MS_MAX = 30 * 60_000;
 // Machines of two versions hang up on each other, which may hit a request as it begins.
 const ATTEMPTS_MAX = 4;
@@ -47,6 +49,8 @@ export class Upgrades {
   readonly #parts: UpgradeParts;
   readonly #packing = new Mutex();
   #upgrading: Promise<Upgraded> | undefined;
+  /** The version that is installed, while runs put off the restart. */
+  #waiting: string | undefined;
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #retryMs = RETRY_MS_MIN;
 
@@ -55,7 +59,10 @@ export class Upgrades {
     parts.cluster.requests.answer(PACKAGE_PROTOCOL, (from) =>
       this.#packing.run(() => this.#answer(from)),
     );
-    this.close = every(parts.clock, LOOK_MS, () => this.#upgradeIfAllowed());
+    this.close = every(parts.clock, LOOK_MS, () => {
+      if (this.#waiting === undefined) this.#upgradeIfAllowed();
+      else this.#restartAs(this.#waiting);
+    });
   }
 
   /** @throws FaultError, and then this version stays */
@@ -67,8 +74,9 @@ export class Upgrades {
   }
 
   async #upgrade(): Promise<Upgraded> {
-    const { settings, cluster, log, hasRuns, restart } = this.#parts;
+    const { settings, cluster, log, hasRuns } = this.#parts;
     const from = settings.version;
+    if (this.#waiting !== undefined) return this.#restartAs(this.#waiting);
     const view = cluster.view();
     if (findOwner(view) === undefined) {
       const why = view.visit === undefined ? {} : { why: 'a guest does not trust its coordinator' };
@@ -89,7 +97,16 @@ export class Upgrades {
     });
     log.write('info', `installed quantd ${version}, which ${owner.name} has signed`);
     this.#retryAtMs = Number.POSITIVE_INFINITY;
-    return { from, to: version, restarts: restart() };
+    return this.#restartAs(version);
+  }
+
+  /** A run may have begun during the download and the installation. Another version would begin its files again. */
+  #restartAs(to: string): Upgraded {
+    const { settings, hasRuns, restart } = this.#parts;
+    const from = settings.version;
+    this.#waiting = hasRuns() ? to : undefined;
+    if (this.#waiting !== undefined) return { from, to, restarts: false, waitsForRuns: true };
+    return { from, to, restarts: restart() };
   }
 
   async #download(owner: PeerId): Promise<Uint8Array> {
@@ -114,7 +131,8 @@ export class Upgrades {
     const { version = settings.version } = findOwner(cluster.view()) ?? {};
     if (!isOlder(settings.version, version)) return;
     this.upgrade().catch((error: unknown) => {
-      this.#retryAtMs = clock.now() + this.#retryMs;
+      const hasInstallerFailed = error instanceof FaultError && error.kind === upgradeFaults.failed;
+      this.#retryAtMs = clock.now() + (hasInstallerFailed ? RETRY_INSTALLER_MS : this.#retryMs);
       this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS_MAX);
       log.write('warn', `cannot upgrade to quantd ${version}: ${reasonOf(error)}`);
     });

@@ -78,6 +78,8 @@ export interface Upgraded {
   readonly to: string;
   /** Whether a daemon of the new version takes this one's place. */
   readonly restarts: boolean;
+  /** Set if a run has begun meanwhile. The daemon then keeps its version until it has no runs. */
+  readonly waitsForRuns?: true;
 }
 
 /** Every method may throw a FaultError. */
