@@ -73,6 +73,9 @@ const outDirectory =
 const objectsDirectory = options.cache ?? path.join(outDirectory, 'objects');
 const addonFile = path.join(outDirectory, 'quantd.node');
 const stampFile = path.join(outDirectory, 'quantd.json');
+const isCi = process.env.CI === 'true';
+// Marks objects of which some were compiled with warnings.
+const warnedFile = path.join(objectsDirectory, 'warned');
 const EXIT_ENVIRONMENT = 3;
 // A pipe, such as the one to the first quantd command, gets a line this often.
 const PROGRESS_MS = 10_000;
@@ -105,16 +108,29 @@ function digestSource({ source, includes = [] }) {
   return hashParts(...[...names].flatMap((name) => [name, readKernelFile(name)]));
 }
 
+/** Resolves with whether the command has written any diagnostics. */
 function run(command, args) {
   return new Promise((resolve, reject) => {
-    const child = spawn(command, args, { stdio: ['ignore', 'inherit', 'inherit'] });
+    const child = spawn(command, args, { stdio: ['ignore', 'inherit', 'pipe'] });
+    let hasWarned = false;
+    child.stderr.on('data', (text) => {
+      hasWarned = true;
+      process.stderr.write(text);
+    });
     child.on('error', reject);
-    child.on('exit', (code, signal) =>
+    child.on('close', (code, signal) =>
       code === 0
-        ? resolve()
+        ? resolve(hasWarned)
         : reject(new BuildError(`${path.basename(command)} ended with ${code ?? signal}`)),
     );
   });
+}
+
+/** CI must fail on a warning, also on one that an earlier build outside CI has let pass. */
+function forgetWarnedObjects() {
+  if (!isCi || !existsSync(warnedFile)) return;
+  for (const made of [stampFile, path.join(outDirectory, 'emulator'), objectsDirectory])
+    rmSync(made, { recursive: true, force: true });
 }
 
 /** Runs `work` on every item, as many at a time as there are cores. */
@@ -204,7 +220,9 @@ async function compile(objects, compiler) {
     const { name, source, flags, file } = object;
     const temporary = `${file}.${process.pid}`;
     const input = path.join(kernelsDirectory, `${source}.cpp`);
-    await run(compiler.command, [...compiler.compileArgs(flags), '-c', input, '-o', temporary]);
+    const args = [...compiler.compileArgs(flags), ...(isCi ? [] : ['-Wno-error'])];
+    const hasWarned = await run(compiler.command, [...args, '-c', input, '-o', temporary]);
+    if (hasWarned && !isCi) writeFileSync(warnedFile, '');
     renameSync(temporary, file);
     if (options.cache === undefined) removeOlder(name);
     tell(object);
@@ -443,6 +461,7 @@ async function main() {
 }
 
 try {
+  forgetWarnedObjects();
   await main();
 } catch (error) {
   console.error(`kernels: ${error.message}`);

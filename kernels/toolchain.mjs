@@ -203,6 +203,7 @@ export const commonFlags = [
   '-fstack-protector-strong',
   '-Wall',
   '-Wextra',
+  // Outside CI, build.mjs takes this back: a later compiler may warn of other things.
   '-Werror',
 ];
 const releaseFlags = ['-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2'];

@@ -8,8 +8,13 @@ const newer: Build = { version: '0.10.0', commit: '3ed4e69-dirty' };
 
 test('a build is shown with its commit, if it has one', () => {
   expect([old, newer].map(buildText)).toEqual(['0.9.0', '0.10.0 (3ed4e69-dirty)']);
-  expect(howToGet(newer)).toMatch(/^git fetch && git checkout 3ed4e69 && npm run setup,/);
-  expect(howToGet(old)).toBe('npm run setup, in a checkout of version 0.9.0');
+});
+
+test('the steps that build a version before 0.11.0 let warnings pass', () => {
+  const setUp = 'sed -i.old /-Werror/d kernels/toolchain.mjs && npm run setup';
+  expect(howToGet(newer)).toContain(`git fetch && git checkout 3ed4e69 && ${setUp},`);
+  expect(howToGet(old)).toBe(`${setUp}, in a checkout of version 0.9.0`);
+  expect(howToGet({ ...newer, version: '0.11.0' })).toContain('3ed4e69 && npm run setup,');
 });
 
 test('the older machine is told to upgrade to the newer build', () => {

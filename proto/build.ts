@@ -43,14 +43,19 @@ export function buildText({ version, commit }: Build): string {
   return commit === undefined ? version : `${version} (${commit})`;
 }
 
+const SET_UP = 'npm run setup';
+// Versions before 0.11.0 stop at any warning, and later compilers have more of them. No byte depends on the flag.
+const ALLOW_WARNINGS = 'sed -i.old /-Werror/d kernels/toolchain.mjs';
+
 /** How to get this very build. */
 export function howToGet({ version, commit }: Build): string {
-  if (commit === undefined) return `npm run setup, in a checkout of version ${version}`;
-  return `${checkout(commit)}, in a checkout of quantd`;
+  const setUp = isOlder(version, '0.11.0') ? `${ALLOW_WARNINGS} && ${SET_UP}` : SET_UP;
+  if (commit === undefined) return `${setUp}, in a checkout of version ${version}`;
+  return `${checkout(commit)} && ${setUp}, in a checkout of quantd`;
 }
 
 function checkout(commit: string): string {
-  return `git fetch && git checkout ${commit.replace('-dirty', '')} && npm run setup`;
+  return `git fetch && git checkout ${commit.replace('-dirty', '')}`;
 }
 
 /** Whether `version` is older than `other`. */
@@ -62,7 +67,7 @@ export function isOlder(version: string, other: string): boolean {
 export function whyOtherVersion(own: Build, other: Build): string | undefined {
   if (own.version === other.version) return undefined;
   const [older, newer] = isOlder(own.version, other.version) ? ['this', other] : ['that', own];
-  const command = newer.commit === undefined ? UPGRADE : checkout(newer.commit);
+  const command = newer.commit === undefined ? UPGRADE : `${checkout(newer.commit)} && ${SET_UP}`;
   return (
     `it runs quantd ${buildText(other)}, this is ${buildText(own)}; ` +
     `upgrade ${older} machine: quantd upgrade on a member, or ${SERVED}; in a checkout: ${command}`

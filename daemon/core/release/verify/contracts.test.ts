@@ -30,7 +30,7 @@ test.each<[string, Partial<SelfTests>]>([
   ['types.Q4_0', { types: { F32: same } }],
   ['measuring.operations.norm', { operations: { norm: other } }],
 ])('a changed or missing kernel is refused as %s, with the version to use', (key, changes) => {
-  const hint = expect.stringMatching(/quantd 0\.1\.0.*git checkout 3ed4e69 && npm run setup/);
+  const hint = expect.stringMatching(/quantd 0\.1\.0.*git checkout 3ed4e69 .* npm run setup/);
   const detail = expect.objectContaining({ key: `contracts.${key}`, hint });
   expect(() => check(changes)).toThrow(expect.objectContaining({ detail }));
 });
