@@ -2,9 +2,10 @@
 #   docker build -f docker/Dockerfile -t quantd .
 #   docker run --rm -v "$PWD/models:/models" quantd \
 #     quantize /models/gemma --type Q4_K_M --out /models/gguf
-# Of --cpus and --memory it takes what it is given; --user may be any.
-# How it is built stands in docker/build-image.mjs; this file only copies.
+# It uses what --cpus, --memory and --gpus give it, and runs with any --user.
+# docker/build-image.mjs does the building; this file only copies.
 FROM node:26.15.1-bookworm-slim AS build
+COPY --from=mambaorg/micromamba:2.9.0 /bin/micromamba /usr/local/bin/
 WORKDIR /source
 COPY . .
 RUN node docker/build-image.mjs /image
@@ -14,6 +15,9 @@ COPY --from=build /image/ /
 # A new volume takes owner and permissions of the directory that it covers: those of --user may write too.
 RUN install -d -m 1777 -o 1000 -g 1000 /data /invite
 ENV QUANTD_DATA=/data
+# With these, NVIDIA's container toolkit mounts the driver and nvidia-smi. Without it they do nothing.
+ENV NVIDIA_VISIBLE_DEVICES=all
+ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
 WORKDIR /data
 USER 1000:1000
 VOLUME /data

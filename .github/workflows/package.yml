@@ -15,7 +15,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # Kernels that are linked on Debian 12 load with glibc 2.28.
+    # The kernels for Arm come from Debian 12's cross compiler. Like the others, they load with glibc 2.28.
     container: node:26-bookworm
     steps:
       - uses: actions/checkout@v5

@@ -33,7 +33,7 @@ function lint(compose: string): { status: number | null; stdout: string } {
   });
 }
 
-test.each(['compose.yaml', 'nas.yaml'])('%s conforms to the Compose schema', (file) => {
+test.each(['compose.yaml', 'nas.yaml', 'gpu.yaml'])('%s conforms to the Compose schema', (file) => {
   const { status, stdout } = lint(readFileSync(join(root, 'docker', file), 'utf8'));
   expect(stdout.trim()).toBe('');
   expect(status).toBe(0);

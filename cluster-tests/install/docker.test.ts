@@ -124,6 +124,13 @@ describe.skipIf(isSkipped)('the image', () => {
     expect((await run(image, ['which', 'g++'])).code).not.toBe(0);
   });
 
+  test('has the kernels of graphics cards, and asks for the driver', (context) => {
+    context.skip(leftOut);
+    const modules = readdirSync(join(image.root, 'opt/quantd/build/ptx'));
+    expect(modules).toEqual(expect.arrayContaining(['integers.ptx', 'descend-Q4_K.ptx']));
+    expect(image.environment['NVIDIA_DRIVER_CAPABILITIES']).toContain('compute');
+  });
+
   test.each([
     ['its own user', `${PLAIN_USER}:${PLAIN_USER}`],
     ['any other user', '12345:12345'],

@@ -1,5 +1,5 @@
 name: Prepare
-description: Prepares a Debian container for the scripts, which install everything else themselves.
+description: Prepares a Debian container with GCC 16 for the scripts, which install everything else themselves.
 
 runs:
   using: composite
@@ -10,3 +10,8 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    # Debian's own compiler is older than the one that the README asks for.
+    - run: |
+        micromamba create --yes --prefix /opt/gcc --channel conda-forge gxx=16 sysroot_linux-64=2.28
+        echo /opt/gcc/bin >> "$GITHUB_PATH"
+      shell: bash

@@ -4,14 +4,15 @@
  *   Dockerfile + sources ──▶ buildImage ──▶ a root directory and how to start what is in it
  *
  * The base image is made here too: Debian from its mirror by debootstrap, with npm's build of the
- * same Node and this machine's npm, where the official image has its own. Only the instructions that
+ * same Node and this machine's npm and micromamba, where the official images have their own.
+ * Only the instructions that
  * our Dockerfile uses are known. What is not Docker's: the network is that of the machine, and there
  * are no layers; where shared-objects.ts says so, the compiler in the image finds objects that the
  * same one made here.
  */
 
 import { spawn } from 'node:child_process';
-import { cp, mkdir, realpath, symlink } from 'node:fs/promises';
+import { appendFile, cp, mkdir, realpath, symlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fetchNode } from '../../../scripts/node-builds.mjs';
 import { untilWeDie, whyFails, whyNoRoot } from '../privileges.ts';
@@ -62,6 +63,7 @@ export function whyNoImages(): string | undefined {
   return (
     whyNoRoot() ??
     whyFails('debootstrap', '--version') ??
+    whyFails('micromamba', '--version') ??
     whyFails('setpriv', '--version') ??
     whyFails('unshare', '--mount', 'true')
   );
@@ -232,6 +234,11 @@ async function copy(
     const names = parseIgnore(ignore).map((name) => join(context, name));
     await execute(['cp', '-a', ...names, into]);
     await prepare?.(into);
+  } else if (from.startsWith('mambaorg/micromamba:')) {
+    await cp(
+      await realpath((await execute(['which', 'micromamba'])).trim()),
+      join(into, 'micromamba'),
+    );
   } else {
     const root = stages.get(from)?.root ?? `no stage ${from}`;
     // What is in the directory, not the directory.
@@ -262,6 +269,8 @@ async function bootstrap(suite: string, version: string, root: string): Promise<
     if (!/Failed getting release file|Couldn't download/.test(output)) throw error;
     throw new MirrorError(`Debian's mirror does not answer: ${output}`);
   }
+  const updates = `deb http://deb.debian.org/debian-security ${suite}-security main\n`;
+  await appendFile(join(root, 'etc/apt/sources.list'), updates);
   const local = join(root, 'usr/local');
   await cp(fetchNode(version), join(local, 'bin/node'));
   // npm's command is a link into its package: PACKAGE/bin/npm-cli.js.
@@ -285,7 +294,9 @@ async function packageSettings(): Promise<Record<string, string>> {
     if (value !== 'null' && value !== '') settings[`npm_config_${name}`] = value;
   }
   const { NODE_EXTRA_CA_CERTS: trusted } = process.env;
-  return trusted === undefined ? settings : { ...settings, NODE_EXTRA_CA_CERTS: trusted };
+  return trusted === undefined
+    ? settings
+    : { ...settings, NODE_EXTRA_CA_CERTS: trusted, MAMBA_SSL_VERIFY: trusted };
 }
 
 /** What a command printed; an error with the end of all it said when it fails. */
