@@ -32,7 +32,7 @@ import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { readTestOptions } from './adapters/gpu/card.ts';
 import { GpuJobs } from './adapters/gpu/gpu-jobs.ts';
-import { withGpuLayers } from './adapters/gpu/gpu-layers.ts';
+import { openCardShares, withGpuLayers } from './adapters/gpu/gpu-layers.ts';
 import { MachineGpu } from './adapters/gpu/machine-gpu.ts';
 import { type ForwardAddon, loadForward, loadScratchSizes } from './adapters/native/forward.ts';
 import { freeMemory } from './adapters/native/free-memory.ts';
@@ -55,6 +55,7 @@ import {
   openCluster,
 } from './cluster/open-cluster.ts';
 import { readStoredMembership } from './cluster/stored-membership.ts';
+import { addIntegerSums } from './core/importance/partial-sums.ts';
 import { cleanName } from './core/membership/names.ts';
 import { planRegisters } from './core/models/forward/registers.ts';
 import { limitHeapGrowth } from './heap.ts';
@@ -154,8 +155,8 @@ function withGpuJobs(addon: ReturnType<typeof loadKernels>, gpu: MachineGpu) {
   return { ...addon, quantize, sha256: hash };
 }
 
-/** Everything that executes runs, for this machine and for others. */
-async function openWork(settings: Settings, limits: MachineLimits, log: LogFile) {
+/** The kernels, on the CPU and on the graphics cards. */
+function openDevices(settings: Settings, limits: MachineLimits, log: LogFile) {
   const usage = new OwnUsage(clock, settings.threads);
   const native = {
     addonPath: settings.addonPath,
@@ -164,17 +165,35 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
     isa: settings.isa,
   };
   const addon = loadKernels(native);
-  const gpu = new MachineGpu(
-    { ...native, buildDirectory: settings.buildDirectory, ...readTestOptions(process.env) },
+  const gpu = new MachineGpu({
+    options: {
+      ...native,
+      buildDirectory: settings.buildDirectory,
+      ...readTestOptions(process.env),
+    },
+    cpu: addon,
     log,
-  );
+  });
   limits.gpu.follow(gpu, settings, log);
   const kernels = usage.timeQuantizing(withGpuJobs(addon, gpu));
   const openForward: MeasureTools['openForward'] = ({ threads, mayUseGpu } = {}) => {
     const cpu = forwardOpener(settings)(threads);
-    return usage.timeLayers(mayUseGpu ? withGpuLayers(cpu, gpu) : cpu);
+    return usage.timeLayers(mayUseGpu ? withGpuLayers(cpu, gpu, addIntegerSums) : cpu);
   };
-  const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
+  const forwardTools = {
+    openForward,
+    findCardShare: openCardShares(() => forwardOpener(settings)(1)),
+    sizeScratch: loadScratchSizes({ ...native, planRegisters }),
+    openTuning: () => usage.timeTuning(forwardOpener(settings)()),
+    multiplicationsPerSecond: multiplyingSpeed(settings, openForward, clock),
+  };
+  return { usage, gpu, kernels, forwardTools };
+}
+
+/** Everything that executes runs, for this machine and for others. */
+async function openWork(settings: Settings, limits: MachineLimits, log: LogFile) {
+  const { usage, gpu, kernels, forwardTools } = openDevices(settings, limits, log);
+  const { multiplicationsPerSecond } = forwardTools;
   const ledger = await GuestLedger.open(openDurableFiles(settings.dataDirectory));
   const opened = await openPeering(settings, {
     ledger,
@@ -185,18 +204,14 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
     log,
     multiplicationsPerSecond,
   });
-  const forwardTools = {
-    openForward,
-    sizeScratch: loadScratchSizes({ ...native, planRegisters }),
-    openTuning: () => usage.timeTuning(forwardOpener(settings)()),
-    multiplicationsPerSecond,
-  };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
   const ports = { settings, kernels, clock, sha256, tools, limits };
   const leaving = new Leaving();
   const helps = (): readonly HelpView[] => working?.helps() ?? [];
   const peers = opened && peersOf(opened);
   const gpuGuard = await openGpuGuard({ ...ports, gpu, log, peers });
+  // Not earlier, or it would disturb the benchmarks of the CPU.
+  if (opened !== undefined) limits.gpu.keepCardsTimed();
   const service: Service = new Service({
     ...ports,
     gpu,
@@ -221,6 +236,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   const overviews = new Overviews({
     ...{ settings, clock, service, usage, leaving, cluster: opened?.cluster },
     pause: (work) => limits.pauses.why(work),
+    gpu: limits.gpu,
     // A damaged cluster state must not keep this machine from its own runs; `up` and `join` report it.
     storedMembership: opened
       ? undefined
@@ -395,7 +411,8 @@ function forwardOpener({ addonPath, threads, isa }: Settings) {
 async function measureTools(
   { dataDirectory, ramBytes, ramBytesMax, diskBytes = Number.POSITIVE_INFINITY }: Settings,
   hello: Hello | undefined,
-  forward: TuningTools & Pick<Tools, 'openForward' | 'sizeScratch' | 'multiplicationsPerSecond'>,
+  forward: TuningTools &
+    Pick<Tools, 'openForward' | 'sizeScratch' | 'findCardShare' | 'multiplicationsPerSecond'>,
 ): Promise<Tools> {
   const fragments = join(dataDirectory, 'leaves');
   return {

@@ -1,4 +1,4 @@
-/** Creates the guard against miscomputing graphics cards, and tells other machines about this one's card. */
+/** Creates the guard against miscomputing graphics cards, and tells other machines about this one's cards. */
 
 import { join } from 'node:path';
 import { ASSIGNMENTS_FOLDER } from '../proto/assignment.ts';
@@ -29,6 +29,9 @@ interface GuardOptions {
   readonly peers: RunPeers | undefined;
 }
 
+// Cards are timed, begin to work and fail at any time. Only a change is sent.
+const ANNOUNCE_MS = 500;
+
 export async function openGpuGuard(options: GuardOptions): Promise<GpuGuard> {
   const { gpu, settings, kernels, sha256, tools, limits, log, peers } = options;
   const at = (name: string): string => join(settings.dataDirectory, name);
@@ -52,12 +55,17 @@ export async function openGpuGuard(options: GuardOptions): Promise<GpuGuard> {
     },
   });
   const announce = (): void => {
-    for (const each of standings) each.describeCard(guard.standing);
+    const { decision, cards = [] } = limits.gpu;
+    // A guest keeps to itself what it does not lend.
+    const isPrivate = decision.choice === 'off' && decision.cause === 'guest';
+    for (const each of standings)
+      each.describeCards({ gpu: guard.standing, cards: isPrivate ? [] : cards });
   };
   announce();
   guard.mismatches.add(announce);
   // The card follows the same change, perhaps after this function.
   limits.store.changes.add(() => queueMicrotask(announce));
+  if (peers !== undefined) setInterval(announce, ANNOUNCE_MS).unref();
   return guard;
 }
 

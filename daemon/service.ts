@@ -59,7 +59,7 @@ import { RunQueue } from './roles/queue/run-queue.ts';
 import { choose } from './roles/runs/choose.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
-import { countLocalLeases, type Offer } from './roles/shared/offers.ts';
+import type { Offer } from './roles/shared/offers.ts';
 import { Builder, type BuilderPorts } from './roles/spread/builder.ts';
 import { Dispatcher } from './roles/spread/dispatcher.ts';
 import type { StartPorts } from './roles/start-run.ts';
@@ -79,7 +79,7 @@ interface ServiceOptions {
   readonly peers: ServicePeers | undefined;
   readonly tools: MeasureTools & TuningTools;
   readonly guestAccess?: GuestAccess;
-  readonly gpu: Pick<Gpu, 'isEnabled'>;
+  readonly gpu: Pick<Gpu, 'cards' | 'time'>;
   readonly gpuGuard: GpuGuard;
   readonly log: LogFile;
   readonly limits: MachineLimits;
@@ -387,8 +387,8 @@ function assignmentsIn({ dataDirectory }: Settings): BuilderPorts['assignments']
 
 function ownOffer({ settings, peers, gpu }: ServiceOptions): Offer {
   return {
-    leasesMax: countLocalLeases(settings.threads),
-    hasGpu: () => gpu.isEnabled,
+    threads: settings.threads,
+    cards: { list: () => gpu.cards, time: (kind) => gpu.time(kind) },
     memoryBytes: settings.ramBytes,
     bytesPerSecond: peers?.bytesPerSecond ?? 1,
     multiplicationsPerSecond: peers?.multiplicationsPerSecond ?? 1,

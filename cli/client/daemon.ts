@@ -216,7 +216,7 @@ export async function connectOwn(options: OwnOptions): Promise<Connection> {
 async function inheritGpu(machine: Client, given: string | undefined): Promise<string | undefined> {
   const { gpu } = (await machine.ask('GET', '/v1/limits')) as LimitsView;
   if (isOffAfterMismatch(gpu)) return 'off';
-  if (given !== undefined || gpu === undefined || gpu.choice === 'best') return given;
+  if (given !== undefined || gpu === undefined || gpu.choice === 'all') return given;
   return String(gpu.choice);
 }
 

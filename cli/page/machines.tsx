@@ -1,10 +1,10 @@
-/** Shows what each machine is doing, with buttons to pause it, remove it, add another, and free their disks. */
+/** Shows what each machine is doing, with buttons to pause it, turn off its cards, remove it, add another, and free their disks. */
 
 import { useState } from 'preact/hooks';
 import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
 import type { PauseView } from '../../proto/reports/upkeep.ts';
 import { bytesText } from '../../proto/sizes.ts';
-import { sinceText, stateLabel, whyText } from '../views/overview-view.ts';
+import { cardText, sinceText, stateLabel, whyText } from '../views/overview-view.ts';
 import { AddMachine, type Lan } from './add-machine.tsx';
 import { Action } from './shared/action.tsx';
 import { FreeSpace } from './shared/free-space.tsx';
@@ -52,6 +52,11 @@ function Machine({ machine, isSelf, role }: MachineProps) {
       <p class="why">{whyText(machine)}</p>
       <Space name="memory" space={machine.memory} />
       <Space name="disk" space={machine.disk} />
+      {machine.cards?.map((card) => (
+        <p key={card.index} class="usage">
+          <span>gpu {card.index}</span> {cardText(card)}
+        </p>
+      ))}
       <MachineActions machine={machine} isSelf={isSelf} role={role} />
     </li>
   );
@@ -82,6 +87,7 @@ function MachineActions({ machine, isSelf, role }: MachineProps) {
             {verb}
           </Action>
         )}
+        {isSelf && machine.cards && <CardSwitch cards={machine.cards} />}
         {refusal?.mayWorkOvertime && (
           <Action
             path="resume"
@@ -108,6 +114,15 @@ function MachineActions({ machine, isSelf, role }: MachineProps) {
       </div>
       <div role="status">{refusal && <p class="caveat">{refusalText(refusal)}</p>}</div>
     </>
+  );
+}
+
+function CardSwitch({ cards }: { cards: NonNullable<MachineLine['cards']> }) {
+  const gpu = cards.every(({ isOff }) => isOff) ? 'on' : 'off';
+  return (
+    <Action path="gpu" body={{ gpu }}>
+      {`Turn ${gpu} the graphics ${cards.length > 1 ? 'cards' : 'card'}`}
+    </Action>
   );
 }
 

@@ -20,6 +20,7 @@ import { bytesText } from '../../proto/sizes.ts';
 import { countedText, secondsText, tableText } from '../format.ts';
 import { guestChanges, guestLines, visitLines } from './guest-view.ts';
 import { listInstallLines } from './install-lines.ts';
+import { cardText } from './overview-view.ts';
 
 const states = {
   none: 'not in a cluster',
@@ -35,6 +36,7 @@ export function renderPeers(view: ClusterView, columns?: number): string[] {
   return [
     `${view.name} (${view.fingerprint}) · ${states[view.state]}${cluster}`,
     ...(view.members.length > 0 ? memberTable(view.members, columns) : []),
+    ...cardLines(view),
     ...view.members.filter(({ why }) => why !== undefined).map(absenceLine),
     ...pauseLines(view),
     ...upgradeLines(view),
@@ -73,6 +75,15 @@ function memberRow(member: MemberView): string[] {
     bytesPerSecond === undefined ? '' : `${bytesText(bytesPerSecond)}/s`,
     addressText(member.addresses[0] ?? ''),
   ];
+}
+
+function cardLines({ members, guests = [] }: ClusterView): string[] {
+  const all = [...members, ...guests.flatMap(({ machines }) => machines)];
+  return all.flatMap((machine) =>
+    (machine.cards ?? []).map(
+      (card) => `gpu ${card.index} of ${distinctName(machine, all)}: ${cardText(card)}`,
+    ),
+  );
 }
 
 function memberState({ isSelf, isConnected, pause }: MemberView): string {

@@ -5,6 +5,7 @@
  */
 
 import { countsSteps, stageLabels } from '../../proto/events/stage-labels.ts';
+import type { GraphicsCard } from '../../proto/peer/peer-messages.ts';
 import type { MachineLine, OutputLine, Overview, RunView } from '../../proto/reports/overview.ts';
 import type { RunLine } from '../../proto/reports/run-lines.ts';
 import { bytesText } from '../../proto/sizes.ts';
@@ -80,6 +81,15 @@ export function whyText({ why, isLeaving }: MachineLine): string {
   return isLeaving ? `${why}; leaves after its tasks` : why;
 }
 
+/** `NVIDIA GeForce RTX 3060 (12.0 GiB) is running layers` */
+export function cardText(card: GraphicsCard): string {
+  const { name, memoryBytes, runsLayers, refines, isOff, why } = card;
+  const works = [runsLayers && 'running layers', refines && 'refining'].filter(Boolean);
+  const unused = `${isOff ? 'off' : 'not used'}: ${why}`;
+  const state = why === undefined ? works.join(' and ') || 'idle' : unused;
+  return `${name} (${bytesText(memoryBytes)}) is ${state}`;
+}
+
 /** `1.00 GiB offered, 120 MiB used, at least 80.0 MiB needed`, as far as that is known. */
 function spaceText(space: MachineLine['memory']): string {
   return (['offered', 'used', 'needed'] as const)
@@ -150,8 +160,12 @@ function machineLines(head: string, machine: MachineLine | undefined): string[] 
   const usage = (['memory', 'disk'] as const).flatMap((key) => {
     return spaceText(machine[key]) === '' ? [] : `${key} ${spaceText(machine[key])}`;
   });
+  const cards = (machine.cards ?? []).map((card) => `gpu ${card.index}: ${cardText(card)}`);
   const approval = machine.mayApprove ? `: quantd approve ${machine.fingerprint}` : '';
-  return [`${head}  ${whyText(machine)}${approval}`, ...usage.map((line) => `      ${line}`)];
+  return [
+    `${head}  ${whyText(machine)}${approval}`,
+    ...[...usage, ...cards].map((line) => `      ${line}`),
+  ];
 }
 
 function runLines(run: RunView, from: string | undefined): string[] {

@@ -87,10 +87,11 @@ beforeAll(async () => {
   service = new Service({
     settings: parseSettings(args, process.env, { ...installed, selfTests: readSelfTests() }),
     ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
-    ...{ limits, log, gpuGuard, gpu: { isEnabled: false } },
+    ...{ limits, log, gpuGuard, gpu: { cards: [], time: async () => undefined } },
     records: await openRunRecords(at('data', 'runs')),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
+      findCardShare: () => 0,
       sizeScratch: loadScratchSizes({ addonPath, planRegisters }),
       openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,

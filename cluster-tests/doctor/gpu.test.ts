@@ -21,7 +21,9 @@ describe.skipIf(isWithoutEmulator('doctor gpu'))('doctor gpu', () => {
   test('reports a card that is too old or miscomputes, and kernels that are missing', async () => {
     const patient = await Patient.make();
     install(patient, { major: 7 });
-    await patient.finds('gpu', { 'gpu-unusable': /Emulated card is older than the RTX 30/ });
+    await patient.finds('gpu', {
+      'gpu-unusable': /Emulated card is not used: it is older than the RTX 30/,
+    });
     install(patient, { wrong: 'MatmulI8:1' });
     await patient.finds('gpu', { 'gpu-wrong': /self-test "layer I8".*overclocking/ });
     const library = join(patient.home, 'driver.so');

@@ -16,7 +16,7 @@ describe.skipIf(isWithoutEmulator("a card's suite"))("a card's suite", () => {
     process.env['QUANTD_EMULATED_GPU'] = settings;
     const card = new Card(
       { addonPath, buildDirectory: '', threads: 1, library: emulatedDriver },
-      undefined,
+      0,
     );
     onTestFinished(() => {
       delete process.env['QUANTD_EMULATED_GPU'];

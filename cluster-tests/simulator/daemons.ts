@@ -70,7 +70,7 @@ export function kernelsOf({ process, speed, fragments }: Life): OwnKernels {
 }
 
 export function offerOf(offer: MachineOffer): Offer {
-  return { leasesMax: offer.threads + 1, memoryBytes: offer.ramBytes, ...speedsOf(offer) };
+  return { threads: offer.threads, memoryBytes: offer.ramBytes, ...speedsOf(offer) };
 }
 
 /** Of the length of a real one, and as quickly made as a digest. */

@@ -66,6 +66,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     openTokenizer: unsupported,
     openForward: unsupported,
     sizeScratch: fakeScratchSizes,
+    findCardShare: () => 1,
     readTable: unsupported,
     parseToml: unsupported,
     parseYaml: unsupported,

@@ -41,7 +41,7 @@ export function viewMembers(
   membership: Membership,
   connected: readonly ConnectedPeer[],
   own: Pick<ConnectedPeer, 'peer' | 'hello'>,
-  knownOf: (peer: PeerId) => Absence & Pick<MemberView, 'addresses' | 'pause'>,
+  knownOf: (peer: PeerId) => Absence & Pick<MemberView, 'addresses' | 'pause' | 'cards'>,
 ): MemberView[] {
   const { state } = membership;
   if (state === undefined) return [];
@@ -50,7 +50,7 @@ export function viewMembers(
   const shown = roster.members().filter(({ peer, role }) => role !== 'guest' || peer === own.peer);
   return shown.map((record): MemberView => {
     const hello = hellos.get(record.peer);
-    const { addresses, pause, why, version, lastSeenMs } = knownOf(record.peer);
+    const { addresses, pause, cards, why, version, lastSeenMs } = knownOf(record.peer);
     return {
       ...viewRecord(membership, record),
       isConnected: hello !== undefined,
@@ -71,6 +71,7 @@ export function viewMembers(
             ramBytesMax: hello.ramBytesMax,
             diskBytes: hello.diskBytes,
             bytesPerSecond: hello.bytesPerSecond,
+            cards,
           }),
     };
   });

@@ -229,6 +229,7 @@ export class Cluster implements LocalCluster {
       members: viewMembers(this.#membership, this.#network.peers(), { peer, hello }, (member) => ({
         addresses: this.#addressesOf(member),
         pause: this.#options.guests.pauseOf(member),
+        cards: this.#options.guests.cardsOf(member),
         ...this.#absences.of(member),
       })),
       nearby: this.#meeting.machines().map(viewNearby),

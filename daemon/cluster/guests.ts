@@ -11,7 +11,7 @@ import { randomInt } from 'node:crypto';
 import { FaultError } from '../../proto/fault.ts';
 import { parseHubName } from '../../proto/hub-name.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
-import type { ClusterView } from '../../proto/reports/cluster.ts';
+import type { ClusterView, MemberView } from '../../proto/reports/cluster.ts';
 import type { GuestsView, GuestView } from '../../proto/reports/guests.ts';
 import {
   badOption,
@@ -108,6 +108,12 @@ export class Guests {
       : this.standings.home.pauseOf(peer);
   }
 
+  /** Of a member or this machine; undefined if it has none. */
+  cardsOf(peer: PeerId): MemberView['cards'] {
+    const { membership, limits } = this.#parts;
+    return peer === membership.self ? limits.gpu.cards : this.standings.home.cardsOf(peer);
+  }
+
   #announce(): void {
     this.standings.home.announce();
     this.standings.guests.announce();
@@ -142,11 +148,12 @@ export class Guests {
     return membership.isOwner && views.length > 0 ? { guests: views } : {};
   }
 
-  #activityOf(peer: PeerId): Pick<GuestView, 'activity' | 'pause'> {
+  #activityOf(peer: PeerId): Pick<GuestView, 'activity' | 'pause' | 'cards'> {
     const pause = this.standings.guests.pauseOf(peer);
     return {
       activity: pause === undefined ? this.#parts.ledger.activityOf(peer) : 'paused',
       pause,
+      cards: this.standings.guests.cardsOf(peer),
     };
   }
 

@@ -1,4 +1,4 @@
-/** Says why the graphics card is not used, or else tests and times it. */
+/** Says why no graphics card is used, or else tests and times each. */
 
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -9,8 +9,15 @@ import type { GpuDecision } from '../../proto/reports/upkeep.ts';
 import { parseLimits } from '../../proto/requests/limit-options.ts';
 import { sizeText } from '../../proto/sizes.ts';
 import { openDurableFiles } from '../adapters/disk/durable-files.ts';
-import { Card, hasDriver, readTestOptions, WrongHash } from '../adapters/gpu/card.ts';
-import { isCardFailure } from '../adapters/gpu/card-process.ts';
+import {
+  Card,
+  hasDriver,
+  readTestOptions,
+  selectCards,
+  WrongHash,
+  whyUnusable,
+} from '../adapters/gpu/card.ts';
+import { type CardInfo, isCardFailure, listCards } from '../adapters/gpu/card-process.ts';
 import { system } from '../adapters/system/system.ts';
 import { decideGpu } from '../limits/decide-gpu.ts';
 import { LimitStore } from '../limits/limit-store.ts';
@@ -20,6 +27,8 @@ import { askDaemon } from './holders.ts';
 // The other formats are tested when a run first needs them, since each takes seconds to compile.
 const TESTED_JOBS = 'jobs Q4_K';
 const HASH_DIGITS = 8;
+const DRIVER_HINT =
+  'quantd needs an RTX 30 or newer; check that nvidia-smi lists it, and update the driver';
 // This module is bundled into a folder below it.
 const buildDirectory = dirname(process.argv[1] ?? '');
 
@@ -42,17 +51,17 @@ export async function* checkGpu(request: DoctorRequest): AsyncIterable<Finding> 
     return;
   }
   const threads = parseLimits(store.stored.options).threads || availableParallelism();
-  const index = decision.choice === 'best' ? undefined : decision.choice;
-  const { addonPath } = request;
-  const card = new Card({ addonPath, buildDirectory, threads, ...tested }, index);
-  if (request.needsBuild || !card.hasKernels) {
+  const options = { addonPath: request.addonPath, buildDirectory, threads, ...tested };
+  if (request.needsBuild || !new Card(options, 0).hasKernels) {
     yield await explainNoKernels(request);
     return;
   }
-  try {
-    yield await examine(card, threads);
-  } finally {
-    card.close();
+  const { cards, error } = selectCards(await listCards(options), decision.choice);
+  if (cards.length === 0)
+    yield found('gpu-unusable', `the card is not used: ${error}`, { hint: DRIVER_HINT });
+  for (const info of cards) {
+    const card = new Card(options, info.index);
+    yield await examine(card, info, threads).finally(() => card.close());
   }
 }
 
@@ -84,12 +93,14 @@ async function explainNoKernels({ addonPath }: DoctorRequest): Promise<Finding> 
   });
 }
 
-async function examine(card: Card, threads: number): Promise<Finding> {
+async function examine(card: Card, info: CardInfo, threads: number): Promise<Finding> {
+  const { name, memoryBytes, isSupported } = info;
+  if (!isSupported)
+    return found('gpu-unusable', `${name} is not used: ${whyUnusable.old}`, { hint: DRIVER_HINT });
   try {
     await card.testLayers();
     await card.test([TESTED_JOBS]);
     const { gpu, cpu } = await card.time();
-    const { name = '', memoryBytes = 0 } = card.info ?? {};
     const rate = (perSecond: number): string => `${Math.round(perSecond / 1e9)} G`;
     const speeds = `${rate(gpu)} multiplications a second against ${rate(cpu)} on ${threads} threads`;
     if (gpu <= cpu) return fine(`${name} is not used, since it is slower than the CPU: ${speeds}`);
@@ -99,13 +110,13 @@ async function examine(card: Card, threads: number): Promise<Finding> {
     );
   } catch (error) {
     if (!(error instanceof WrongHash || isCardFailure(error))) throw error;
-    const text = `${card.info?.name ?? 'the card'} is not used: ${error.message}`;
+    const text = `${name} is not used: ${error.message}`;
     if (error instanceof WrongHash)
       return found('gpu-wrong', text, { hint: 'undo any overclocking, and update the driver' });
     const hint =
       error.kind === 'memory'
         ? 'close the programs that use it; nvidia-smi lists them'
-        : 'quantd needs an RTX 30 or newer; check that nvidia-smi lists it, and update the driver';
+        : DRIVER_HINT;
     return found('gpu-unusable', text, { hint });
   }
 }

@@ -1,4 +1,4 @@
-/** Decides from the stored limits which graphics card a machine may use, or why it uses none. */
+/** Decides from the stored limits which graphics cards a machine may use, or why it uses none. */
 
 import type { LimitsFile } from '../../proto/formats/limits-file.ts';
 import type { GpuDecision } from '../../proto/reports/upkeep.ts';
@@ -23,5 +23,5 @@ export function decideGpu(
     const why = 'a guest does not lend its card by default';
     return { choice: 'off', cause: 'guest', why, hint: `to lend it: ${command}` };
   }
-  return { choice: typeof gpu === 'number' ? gpu : 'best' };
+  return { choice: typeof gpu === 'number' ? gpu : 'all' };
 }

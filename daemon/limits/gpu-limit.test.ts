@@ -14,6 +14,8 @@ const WRONG = 'RTX 3060 has given another result than the CPU';
 
 class FakeGpu implements Gpu {
   readonly work = undefined;
+  readonly cards = [];
+  timings = 0;
   readonly choices: GpuChoice[] = [];
   releases = 0;
   measurements = 0;
@@ -26,6 +28,12 @@ class FakeGpu implements Gpu {
 
   choose(choice: GpuChoice): void {
     this.choices.push(choice);
+  }
+
+  async find(): Promise<void> {}
+
+  async time(): Promise<void> {
+    this.timings++;
   }
 
   beginRun(): never {
@@ -99,14 +107,14 @@ async function startMachine(
 }
 
 test.each([
-  ['alone', {}, ['best']],
-  ['member', {}, ['best']],
+  ['alone', {}, ['all']],
+  ['member', {}, ['all']],
   ['member', { gpu: 'off' }, []],
   ['member', { gpu: '0' }, [0]],
   ['unknown', {}, []],
-  ['unknown', { gpu: 'on' }, ['best']],
+  ['unknown', { gpu: 'on' }, ['all']],
   ['guest', {}, []],
-  ['guest', { gpu: 'on' }, ['best']],
+  ['guest', { gpu: 'on' }, ['all']],
   ['guest', { gpu: '1' }, [1]],
 ] as const)('a machine (%s) with %j chooses %j', async (role, options, choices) => {
   expect((await startMachine(options, { role })).gpu.choices).toEqual(choices);
@@ -117,13 +125,23 @@ test('a machine that joins keeps its card off until it knows that it is a member
   limit.assumeRole(undefined);
   expect(gpu.choices).toEqual([]);
   limit.assumeRole('member');
-  expect(gpu.choices).toEqual(['best']);
+  expect(gpu.choices).toEqual(['all']);
+});
+
+test('a member times its cards without waiting for work, but not while it is paused', async () => {
+  const { pauses, limit, gpu } = await startMachine({});
+  await pauses.pause(undefined, 60);
+  limit.keepCardsTimed();
+  await new Promise(setImmediate);
+  expect(gpu.timings).toBe(0);
+  await pauses.resume(undefined, undefined);
+  await expect.poll(() => gpu.timings).toBeGreaterThan(0);
 });
 
 test('a machine that becomes a guest takes its card back', async () => {
   const { limit, gpu } = await startMachine({});
   limit.assumeRole('guest');
-  expect(gpu.choices).toEqual(['best', 'off']);
+  expect(gpu.choices).toEqual(['all', 'off']);
   expect(limit.decision).toMatchObject({ cause: 'guest', hint: expect.stringMatching(/--gpu on/) });
 });
 
@@ -134,9 +152,9 @@ test('only the owner repeats a choice, since that lets a faulty card try again',
   await pauses.pause(undefined, 60);
   limit.assumeRole('member');
   await expect(store.change({ gpu: 'yes' })).rejects.toThrow('--gpu');
-  expect(gpu.choices).toEqual(['best']);
+  expect(gpu.choices).toEqual(['all']);
   for (const value of ['on', '1', 'off', 'default']) await store.change({ gpu: value });
-  expect(gpu.choices).toEqual(['best', 'best', 1, 'off', 'best']);
+  expect(gpu.choices).toEqual(['all', 'all', 1, 'off', 'all']);
 });
 
 test("a command's own --gpu is not stored, and holds until the owner sets the limit", async () => {

@@ -5,6 +5,7 @@
  */
 
 import { reasonOf } from '../../proto/fault.ts';
+import type { GraphicsCard } from '../../proto/peer/peer-messages.ts';
 import type { GpuDecision } from '../../proto/reports/upkeep.ts';
 import { changeLimits, type LimitOptions } from '../../proto/requests/limit-options.ts';
 import type { Gpu, GpuChoice } from '../ports/gpu.ts';
@@ -25,6 +26,8 @@ export class GpuLimit {
   readonly #pauses: Pauses;
   readonly #date: () => Date;
   #gpu: Gpu | undefined;
+  #log: Pick<Log, 'write'> | undefined;
+  #keepsCardsTimed = false;
   #chosen: GpuChoice = 'off';
   /** It replaces the stored limit until the owner sets that again. */
   #ownOption: string | undefined;
@@ -46,9 +49,27 @@ export class GpuLimit {
     return decideGpu(limits, this.#mayBeGuest());
   }
 
+  /** This machine's cards, with the limit that keeps them off; undefined if it has none. */
+  get cards(): GraphicsCard[] | undefined {
+    const cards = this.#gpu?.cards ?? [];
+    if (cards.length === 0) return undefined;
+    const { decision } = this;
+    const limit =
+      decision.choice === 'off'
+        ? decision.why
+        : `this machine has the limit --gpu ${decision.choice}`;
+    return cards.map((card) => (card.isOff ? { ...card, why: limit } : card));
+  }
+
+  /** Lists the cards, unless that is done. */
+  async findCards(): Promise<void> {
+    await this.#gpu?.find();
+  }
+
   /** Call it once, with a card that is still off. */
   follow(gpu: Gpu, { ownLimits, peering }: DaemonSettings, log: Pick<Log, 'write'>): void {
     this.#gpu = gpu;
+    this.#log = log;
     this.#ownOption = ownLimits.gpu;
     this.#peering = peering;
     this.#store.gpuRequests.add(() => {
@@ -56,13 +77,20 @@ export class GpuLimit {
       this.#choose();
     });
     gpu.onFault(async ({ kind, why }) => {
-      if (kind === 'mismatch') await this.#rememberMismatch(why, log);
+      if (kind === 'mismatch') await this.#rememberMismatch(why);
     });
     this.#pauses.watchGpu(gpu);
     this.#pauses.changes.add(() => {
       if (this.#pauses.why('others') !== undefined) gpu.release();
+      else this.#timeCards();
     });
     this.chooseIfChanged();
+  }
+
+  /** Other machines divide their runs by the speeds of the cards, so a member does not wait for work to time them. */
+  keepCardsTimed(): void {
+    this.#keepsCardsTimed = true;
+    this.#timeCards();
   }
 
   assumeRole(role: Role): void {
@@ -77,12 +105,15 @@ export class GpuLimit {
     return this.#role !== 'member';
   }
 
-  async #rememberMismatch(why: string, log: Pick<Log, 'write'>): Promise<void> {
+  async #rememberMismatch(why: string): Promise<void> {
     const written = this.#store.update({ gpuMismatch: { why, atMs: this.#date().getTime() } });
     this.chooseIfChanged();
     // A full disk must not end the run that waits for this.
     await written.catch((error: unknown) => {
-      log.write('warn', `the card stays off only until the next restart: ${reasonOf(error)}`);
+      this.#log?.write(
+        'warn',
+        `the card stays off only until the next restart: ${reasonOf(error)}`,
+      );
     });
   }
 
@@ -95,5 +126,15 @@ export class GpuLimit {
     if (this.#gpu === undefined) return;
     this.#chosen = this.decision.choice;
     this.#gpu.choose(this.#chosen);
+    this.#timeCards();
+  }
+
+  #timeCards(): void {
+    if (!this.#keepsCardsTimed || this.#pauses.why('others') !== undefined) return;
+    const gpu = this.#gpu;
+    const timing = gpu?.find().then(() => gpu.time('weights'));
+    timing?.catch((error: unknown) => {
+      this.#log?.write('warn', `cannot time the graphics cards: ${reasonOf(error)}`);
+    });
   }
 }

@@ -1,23 +1,25 @@
 /**
- * Tells the other machines whether this one is paused, and hides those that are from runs.
+ * Tells the other machines whether this one is paused and which graphics cards it has, and hides paused ones from runs.
  *
  *   links ──▶ Standings.working ──▶ the same links, on which a pause is a disconnection
  *
  * Runs already cope with machines that come and go, so they need not know about pauses.
  */
 
-import type { GpuStanding, PeerId, Standing } from '../../proto/peer/peer-messages.ts';
+import { isDeepStrictEqual } from 'node:util';
+import type { GraphicsCard, PeerId, Standing } from '../../proto/peer/peer-messages.ts';
 import { cleanName } from '../core/membership/names.ts';
 import type { ConnectedPeer, Links, NetworkListener } from '../ports/index.ts';
 import type { Card } from '../roles/gpu/cards.ts';
 import { delegateLinks } from '../roles/shared/delegate-links.ts';
 import { Watchers } from '../util/watchers.ts';
 
-type OwnStanding = Omit<Standing, 'kind'>;
+type OwnStanding = Omit<Standing, 'kind' | 'cards'>;
+type Cards = Pick<Standing, 'gpu' | 'cards'>;
 
 interface Known {
   readonly connected: ConnectedPeer;
-  standing: OwnStanding;
+  standing: Omit<Standing, 'kind'>;
 }
 
 export interface PausedPeer extends Pick<ConnectedPeer, 'peer' | 'role'> {
@@ -36,7 +38,7 @@ export class Standings {
   readonly #own: () => OwnStanding;
   readonly #known = new Map<PeerId, Known>();
   readonly #listeners = new Set<{ readonly listener: NetworkListener }>();
-  #card: GpuStanding | undefined;
+  #cards: Cards = { cards: [] };
 
   constructor(links: Links, own: () => OwnStanding) {
     this.#links = links;
@@ -75,11 +77,17 @@ export class Standings {
     });
   }
 
-  /** Sets what this machine's standing says about its graphics card, and announces a change. */
-  describeCard(card: GpuStanding | undefined): void {
-    const before = this.#card;
-    this.#card = card;
-    if (card?.isUsed !== before?.isUsed || card?.mismatches !== before?.mismatches) this.announce();
+  /** Sets what this machine's standing says about its graphics cards, and announces a change. */
+  describeCards(cards: Cards): void {
+    const before = this.#cards;
+    this.#cards = cards;
+    if (!isDeepStrictEqual(cards, before)) this.announce();
+  }
+
+  /** Undefined if the machine has none, or is offline. */
+  cardsOf(peer: PeerId): readonly GraphicsCard[] | undefined {
+    const cards = this.#known.get(peer)?.standing.cards;
+    return cards?.length ? cards : undefined;
   }
 
   /** Undefined if the machine works, or is offline. */
@@ -93,7 +101,7 @@ export class Standings {
   }
 
   #tell(peer: PeerId): void {
-    this.#links.send(peer, { kind: 'standing', ...this.#own(), gpu: this.#card });
+    this.#links.send(peer, { kind: 'standing', ...this.#own(), ...this.#cards });
   }
 
   #listen(listener: NetworkListener): () => void {
@@ -113,7 +121,11 @@ export class Standings {
         fromBytesPerSecond: lowest(measured.fromBytesPerSecond, own.download, other.upload),
       };
     };
-    const known: Known = { connected: { ...peer, link, bandwidth }, standing: {} };
+    const cards = () => known.standing.cards;
+    const known: Known = {
+      connected: { ...peer, link, bandwidth, cards },
+      standing: { cards: [] },
+    };
     this.#known.set(peer.peer, known);
     this.#tell(peer.peer);
     this.#notify((listener) => listener.connected?.(known.connected));
@@ -131,7 +143,7 @@ export class Standings {
     const known = this.#known.get(peer);
     if (known === undefined) return;
     const wasWorking = isWorking(known);
-    known.standing = standing;
+    known.standing = { ...standing, cards: standing.cards.map(cleanCard) };
     if (wasWorking && !isWorking(known)) this.#notify((listener) => listener.disconnected?.(peer));
     if (!wasWorking && isWorking(known))
       this.#notify((listener) => listener.connected?.(known.connected));
@@ -145,6 +157,10 @@ export class Standings {
 
 function isWorking(known: Known | undefined): boolean {
   return known !== undefined && known.standing.pause === undefined;
+}
+
+function cleanCard({ name, why, ...card }: GraphicsCard): GraphicsCard {
+  return { ...card, name: cleanName(name), why: why && cleanName(why, WHY_CHARACTERS_MAX) };
 }
 
 /** Estimates divide by a speed, so a claim of zero counts as one byte a second. */

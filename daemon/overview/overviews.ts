@@ -33,6 +33,7 @@ import { readLatestRecords } from '../adapters/disk/run-records.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { limitOf } from '../core/overview/bottleneck.ts';
 import { machineLines, type UntimedLine } from '../core/overview/machine-lines.ts';
+import type { GpuLimit } from '../limits/gpu-limit.ts';
 import type { Clock } from '../ports/index.ts';
 import { queueFaults } from '../roles/queue/queue-faults.ts';
 import type { RunQueue } from '../roles/queue/run-queue.ts';
@@ -60,6 +61,7 @@ interface OverviewParts {
     describeModel(path: string, mmproj?: string): Promise<GgufModelReport | undefined>;
   };
   readonly usage: OwnUsage;
+  readonly gpu: Pick<GpuLimit, 'cards' | 'findCards'>;
   readonly leaving: Leaving;
   /** Why this machine is paused. */
   readonly pause: (work: 'others' | 'queued') => string | undefined;
@@ -112,6 +114,7 @@ export class Overviews implements LocalOverviews {
   }
 
   async overview(): Promise<Overview> {
+    await this.#parts.gpu.findCards();
     const far = await this.#askCoordinator();
     const runs = await this.#runs();
     const { machines, run: usual } = far?.shared ?? (await this.#own(runs));
@@ -327,6 +330,7 @@ export class Overviews implements LocalOverviews {
       ramBytes,
       ramBytesMax,
       diskBytes,
+      cards: this.#parts.gpu.cards,
     };
     return { ...view, members: [self] };
   }

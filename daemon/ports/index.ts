@@ -101,6 +101,8 @@ export interface LayerJob {
   readonly areSumsEmpty?: boolean;
   /** Weights with `blocks` that this micro-batch multiplies by as Q4_0 would hold them, by name. */
   readonly rounded?: readonly string[];
+  /** Set if it checks the result of another machine, which no graphics card may do. */
+  readonly isCpuOnly?: boolean;
 }
 
 export interface LayerResult {
@@ -236,6 +238,8 @@ export interface ConnectedPeer {
   readonly link: () => LinkSpeed;
   /** The limits that its owner has set, in bytes per second. Only the links of runs know them. */
   readonly bandwidth?: () => Pick<Standing, 'upload' | 'download'>;
+  /** Its graphics cards, as it has last described them. Only the links of runs know them. */
+  readonly cards?: () => Standing['cards'];
 }
 
 export interface NetworkListener {

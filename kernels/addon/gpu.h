@@ -183,18 +183,10 @@ class GpuBorder : public Promising<GpuBorder> {
     return Submit(std::make_unique<CardTask>(call.Env(), *card_, std::move(run)), call[0]).promise;
   }
 
-  // {name, busId, index, memoryBytes}
   Napi::Value OpenCard(const Napi::CallbackInfo& call) {
     return Ask(call, [this] {
       card_->Open();
-      return [card = card_->device().card()](Napi::Env env) {
-        auto info = Napi::Object::New(env);
-        info.Set("name", +card.name);
-        info.Set("busId", +card.bus_id);
-        info.Set("index", card.index);
-        info.Set("memoryBytes", static_cast<double>(card.memory_bytes));
-        return info;
-      };
+      return [](Napi::Env env) { return env.Undefined(); };
     });
   }
 
@@ -251,11 +243,31 @@ class GpuBorder : public Promising<GpuBorder> {
   std::unique_ptr<gpu::Card> card_;
 };
 
-// {descriptor, modules, library?, index?}: serves the channel on a thread of its own, until the process ends.
+// {library?}: {cards: [{name, busId, index, memoryBytes, isSupported}], error}. It loads the driver into this process.
+Napi::Value ListGpus(const Napi::CallbackInfo& call) {
+  Fields options(call[0]);
+  const std::unique_ptr<gpu::Driver> driver = gpu::MakeNvidiaDriver();
+  auto cards = Napi::Array::New(call.Env());
+  for (const gpu::CardInfo& card : driver->List(options.Has("library") ? options.Text("library") : "")) {
+    auto info = Napi::Object::New(call.Env());
+    info.Set("name", +card.name);
+    info.Set("busId", +card.bus_id);
+    info.Set("index", card.index);
+    info.Set("memoryBytes", static_cast<double>(card.memory_bytes));
+    info.Set("isSupported", card.is_supported);
+    cards.Set(cards.Length(), info);
+  }
+  auto found = Napi::Object::New(call.Env());
+  found.Set("cards", cards);
+  found.Set("error", driver->error);
+  return found;
+}
+
+// {descriptor, modules, library?, index}: serves the channel on a thread of its own, until the process ends.
 Napi::Value ServeGpu(const Napi::CallbackInfo& call) {
   Fields options(call[0]);
   const gpu::DriverOptions driver = {options.Has("library") ? options.Text("library") : "", options.Text("modules"),
-                                     options.Has("index") ? static_cast<int>(options.Integer("index", INT32_MAX)) : -1};
+                                     static_cast<int>(options.Integer("index", INT32_MAX))};
   if (gpu::Channel* const channel = MapChannel(call.Env(), options)) {
     std::thread([channel, driver] { gpu::Serve(*channel, driver); }).detach();
   }
@@ -283,6 +295,7 @@ Napi::Value PlanGpuLayer(const Napi::CallbackInfo& call) {
 
 void ExportGpu(Napi::Env env, Napi::Object exports) {
   exports.Set("Gpu", GpuBorder::Define(env));
+  exports.Set("listGpus", Napi::Function::New<ListGpus>(env));
   exports.Set("serveGpu", Napi::Function::New<ServeGpu>(env));
   exports.Set("planGpuLayer", Napi::Function::New<PlanGpuLayer>(env));
   exports.Set("gpuChannelBytes", static_cast<double>(sizeof(gpu::Channel)));

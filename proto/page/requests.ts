@@ -86,6 +86,8 @@ export const pageMemoryChange = z.strictObject({
 
 export const pagePause = z.strictObject({ machine: text.optional(), seconds: pauseSeconds });
 
+export const pageGpu = z.strictObject({ gpu: z.enum(['on', 'off']) });
+
 export const pageClean = z.strictObject({ dryRun: z.boolean() });
 
 /** null forgets the token. */

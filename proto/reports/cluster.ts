@@ -19,7 +19,7 @@
  */
 
 import type { FaultMessage } from '../fault.ts';
-import type { MemberRole, PeerId } from '../peer/peer-messages.ts';
+import type { GraphicsCard, MemberRole, PeerId } from '../peer/peer-messages.ts';
 import type { GuestsView, VisitView } from './guests.ts';
 import type { HeldItem } from './held-data.ts';
 
@@ -50,6 +50,8 @@ export interface MemberView {
   readonly diskBytes?: number;
   /** Source bytes per second. */
   readonly bytesPerSecond?: number;
+  /** Absent if it has none, or is offline. */
+  readonly cards?: readonly GraphicsCard[] | undefined;
 }
 
 /** A machine that waits for a coordinator, or a coordinator that offers membership. */

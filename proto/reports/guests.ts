@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import { comparison } from '../formats/comparison.ts';
+import type { GraphicsCard } from '../peer/peer-messages.ts';
 
 /** The file of a release with a `comparison` on each line. */
 export const GUESTS_FILE = 'guests.ndjson';
@@ -32,6 +33,8 @@ export interface GuestView {
   readonly name: string;
   readonly fingerprint: string;
   readonly state: 'connected' | 'away' | 'left' | 'out';
+  /** Those that it lends, while it is connected. */
+  readonly cards?: readonly GraphicsCard[] | undefined;
   /** Only while it is paused, or a run has work for it. */
   readonly activity?: GuestActivity;
   /** Why it is paused. */

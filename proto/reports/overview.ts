@@ -30,6 +30,19 @@ const space = z.object({
   needed: amount.optional(),
 });
 
+/** As GraphicsCard in peer.proto. */
+const card = z.object({
+  index: amount,
+  name: text,
+  memoryBytes: amount,
+  multiplicationsPerSecond: amount,
+  refinedBytesPerSecond: amount,
+  runsLayers: z.boolean(),
+  refines: z.boolean(),
+  isOff: z.boolean(),
+  why: text.optional(),
+});
+
 const machineLine = z.object({
   name: text,
   fingerprint: text,
@@ -46,6 +59,8 @@ const machineLine = z.object({
   mayApprove: z.boolean(),
   memory: space,
   disk: space,
+  /** Absent if it has none. */
+  cards: z.array(card).max(64).readonly().optional(),
 });
 
 const outputLine = z.object({

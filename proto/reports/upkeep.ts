@@ -44,8 +44,8 @@ export interface PauseView {
   readonly overtimeEnd?: string | undefined;
 }
 
-/** The graphics card that the limits allow: the best one, the one with this index, or none. */
-export type GpuDecision = { readonly choice: 'best' | number } | GpuOff;
+/** The graphics cards that the limits allow: all, the one with this index, or none. */
+export type GpuDecision = { readonly choice: 'all' | number } | GpuOff;
 
 interface GpuOff {
   readonly choice: 'off';

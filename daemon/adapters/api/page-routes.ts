@@ -37,6 +37,7 @@ import {
   pageDismissal,
   pageFolder,
   pageForgotten,
+  pageGpu,
   pageImport,
   pageJob,
   pageLan,
@@ -248,6 +249,9 @@ function addDaemonRoutes(app: Hono, { ask, commands }: PageParts): void {
       forward(context, 'POST', `/v1/${verb}`, await parseBody(pagePause, context)),
     );
   }
+  app.post('/gpu', async (context) =>
+    forward(context, 'POST', '/v1/limits', await parseBody(pageGpu, context)),
+  );
   app.post('/clean', async (context) => {
     const { dryRun } = await parseBody(pageClean, context);
     const { role } = await readJson<Overview>(ask, '/v1/overview');

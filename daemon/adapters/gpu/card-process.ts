@@ -5,9 +5,10 @@
  * Read next: kernels/gpu/link/channel.h.
  */
 
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { closeSync, ftruncateSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { promisify } from 'node:util';
 import type { QuantizeJob } from '../../ports/index.ts';
 import { type OpenMemoryFile, openUnlinked } from '../native/computed-weights.ts';
 import { construct, fromAddon, type KernelOptions, type Ticketed } from '../native/kernels.ts';
@@ -15,11 +16,19 @@ import { construct, fromAddon, type KernelOptions, type Ticketed } from '../nati
 export interface CardInfo {
   readonly name: string;
   readonly busId: string;
+  /** As `nvidia-smi` counts. */
   readonly index: number;
   readonly memoryBytes: number;
+  readonly isSupported: boolean;
 }
 
-/** Multiplications a second. */
+export interface CardList {
+  readonly cards: readonly CardInfo[];
+  /** A clause that says why there are none; otherwise empty. */
+  readonly error: string;
+}
+
+/** The results of one benchmark. */
 export interface Speeds {
   readonly gpu: number;
   readonly cpu: number;
@@ -27,10 +36,11 @@ export interface Speeds {
 
 /** The functions of kernels/addon/gpu.h. Once the card has failed, they reject with a `CardFailure`. */
 export interface NativeCard {
-  open(): Promise<CardInfo>;
+  open(): Promise<void>;
   run(forward: object, job: object): Ticketed<boolean>;
   refine(jobs: readonly QuantizeJob[]): Promise<boolean[]>;
   hash(name: string): Promise<string>;
+  /** In multiplications a second. */
   time(): Promise<Speeds>;
   cancel(ticket: number): void;
   lose(): void;
@@ -49,8 +59,7 @@ export interface ProcessOptions extends KernelOptions {
   readonly modules: string;
   /** In place of the installed driver. */
   readonly library?: string | undefined;
-  /** As `nvidia-smi` counts; by default the usable card with the most memory. */
-  readonly index?: number | undefined;
+  readonly index: number;
   readonly patienceMs?: number | undefined;
   readonly launchOperations?: number | undefined;
 }
@@ -72,6 +81,30 @@ const PROGRAM = `
   const [, addon, options] = process.argv;
   require(addon).serveGpu(JSON.parse(options));`;
 
+const LISTING_PROGRAM = `
+  const [, addon, options] = process.argv;
+  console.log(JSON.stringify(require(addon).listGpus(JSON.parse(options))));`;
+
+const childOptions = () => ({
+  env: { ...process.env, NODE_OPTIONS: '', CUDA_DEVICE_ORDER: 'PCI_BUS_ID' },
+  windowsHide: true,
+});
+
+/** Asks the driver, in a process of its own. That takes no memory of any card. */
+export async function listCards({
+  addonPath,
+  library,
+}: Pick<ProcessOptions, 'addonPath' | 'library'>): Promise<CardList> {
+  const program = ['--eval', LISTING_PROGRAM, resolve(addonPath), JSON.stringify({ library })];
+  const options = { ...childOptions(), timeout: PATIENCE_MS, killSignal: 'SIGKILL' } as const;
+  try {
+    const { stdout } = await promisify(execFile)(process.execPath, program, options);
+    return JSON.parse(stdout) as CardList;
+  } catch {
+    return { cards: [], error: 'its driver has crashed or stopped answering' };
+  }
+}
+
 export function startCardProcess(options: ProcessOptions): CardProcess {
   const { addonPath, modules, library, index, patienceMs = PATIENCE_MS } = options;
   const descriptor = (fromAddon(addonPath, 'openMemoryFile') as OpenMemoryFile)() ?? openUnlinked();
@@ -85,9 +118,8 @@ export function startCardProcess(options: ProcessOptions): CardProcess {
     });
     const served = JSON.stringify({ descriptor: CHANNEL_DESCRIPTOR, modules, library, index });
     const child = spawn(process.execPath, ['--eval', PROGRAM, resolve(addonPath), served], {
+      ...childOptions(),
       stdio: ['pipe', 'ignore', 'ignore', descriptor],
-      env: { ...process.env, NODE_OPTIONS: '', CUDA_DEVICE_ORDER: 'PCI_BUS_ID' },
-      windowsHide: true,
     });
     child.on('error', () => native.lose()).on('exit', () => native.lose());
     return {

@@ -1,11 +1,12 @@
-/** A graphics card that has been found and tested. Its process runs only while it has work. */
+/** Starts and tests a graphics card. Its process runs only while it has work. */
 
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { hasNvidiaDriver } from '../../../kernels/gpu/find-driver.mjs';
+import type { GpuChoice } from '../../ports/gpu.ts';
 import { fromAddon, type KernelOptions } from '../native/kernels.ts';
 import {
-  type CardInfo,
+  type CardList,
   type CardProcess,
   type NativeCard,
   type ProcessOptions,
@@ -16,6 +17,7 @@ import {
 /** What tests and benchmarks can change, as JSON in QUANTD_GPU_TEST. */
 export interface GpuTestOptions
   extends Pick<ProcessOptions, 'library' | 'patienceMs' | 'launchOperations'> {
+  /** The card then counts as much faster than the CPU. */
   readonly skipsBenchmark?: boolean;
   readonly checkedShare?: number;
   readonly idleMs?: number;
@@ -33,6 +35,20 @@ export function readTestOptions({ QUANTD_GPU_TEST = '' }: NodeJS.ProcessEnv): Gp
 export const hasDriver = ({ library }: GpuTestOptions): boolean =>
   library !== undefined || hasNvidiaDriver();
 
+export const whyUnusable = {
+  old: 'it is older than the RTX 30 series',
+  noKernels: 'quantd was built without its kernels: run quantd doctor',
+} as const;
+
+/** The cards that the choice names. An old one beside a newer one is not worth a complaint. */
+export function selectCards({ cards, error }: CardList, choice: GpuChoice): CardList {
+  const supported = cards.filter(({ isSupported }) => isSupported);
+  if (choice === 'all') return { cards: supported.length > 0 ? supported : cards, error };
+  const named = cards.filter(({ index }) => index === choice);
+  const missing = named.length > 0 ? '' : `there is no card with the index ${choice}`;
+  return { cards: named, error: error || missing };
+}
+
 /** The card gives other bytes than the CPU for a case of the suite. */
 export class WrongHash extends Error {
   override readonly name = 'WrongHash';
@@ -42,9 +58,8 @@ export class Card {
   readonly #options: ProcessOptions;
   readonly #passed = new Set<string>();
   #process: CardProcess | undefined;
-  #info: CardInfo | undefined;
 
-  constructor(options: CardOptions, index: number | undefined) {
+  constructor(options: CardOptions, index: number) {
     const own = join(dirname(options.library ?? options.addonPath), 'ptx');
     const modules = existsSync(own) ? own : join(options.buildDirectory, 'ptx');
     this.#options = { ...options, modules, index };
@@ -53,11 +68,6 @@ export class Card {
   /** False if the kernels were built without clang. */
   get hasKernels(): boolean {
     return existsSync(this.#options.modules);
-  }
-
-  /** Undefined until it has been opened. */
-  get info(): CardInfo | undefined {
-    return this.#info;
   }
 
   /** The stored hashes of kernels/contract/suite.h, by the names of their cases. */
@@ -73,12 +83,9 @@ export class Card {
   /** Starts its process if that has ended. One caller at a time. @throws CardFailure */
   async open(): Promise<NativeCard> {
     if (this.#process !== undefined) return this.#process.native;
-    const started = startCardProcess({
-      ...this.#options,
-      index: this.#info?.index ?? this.#options.index,
-    });
+    const started = startCardProcess(this.#options);
     this.#process = started;
-    this.#info = await started.native.open();
+    await started.native.open();
     return started.native;
   }
 

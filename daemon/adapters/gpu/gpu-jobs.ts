@@ -1,13 +1,15 @@
 /**
- * Makes the refined blocks of jobs on the graphics card, and repeats a sample of them on the CPU meanwhile.
+ * Makes the refined blocks of jobs on the graphics cards, and repeats a sample of them on the CPU meanwhile.
  *
- *   jobs that arrive together ──▶ one batch on the card ──▶ digests
+ *   job ──▶ the card that would end it soonest ──▶ one batch with the jobs that arrive together ──▶ digests
  *
  * The CPU makes the plain types of the same jobs, and any job that the card declines.
  */
 
 import type { Kernels, QuantizeJob, QuantizeResult } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
+import type { CardWorker } from './card-worker.ts';
+import { divideWork } from './divide-work.ts';
 import type { MachineGpu } from './machine-gpu.ts';
 
 // One job cannot fill a card. The tasks of a layer read their rows a few milliseconds apart.
@@ -24,9 +26,7 @@ interface Waiting {
 export class GpuJobs {
   readonly #cpu: Cpu;
   readonly #gpu: MachineGpu;
-  #waiting: Waiting[] = [];
-  #quiet: NodeJS.Timeout | undefined;
-  #isBatchDue = false;
+  readonly #batches = new Map<CardWorker, Batches>();
 
   constructor(cpu: Cpu, gpu: MachineGpu) {
     this.#cpu = cpu;
@@ -37,9 +37,20 @@ export class GpuJobs {
     const refined = job.targets.filter(({ isRefined }) => isRefined);
     if (!job.mayUseGpu || !this.#gpu.isEnabled || refined.length === 0)
       return await this.#cpu.quantize(job);
+    const cards = await this.#gpu.takers('weights');
+    const bytes = 2 * job.rows * job.columns * refined.length;
+    const takers = cards.map((card) => ({
+      busySeconds: card.busySeconds,
+      pieceSeconds: bytes / card.speed('weights'),
+    }));
+    const card = cards[divideWork(1, takers).indexOf(1)];
+    if (card === undefined) {
+      this.#gpu.count('weights', 'cpu', bytes / 2);
+      return await this.#cpu.quantize(job);
+    }
     const plain = job.targets.filter(({ isRefined }) => !isRefined);
     const running = [
-      this.#refine({ ...job, targets: refined }),
+      card.reserve('weights', bytes, () => this.#refine(card, { ...job, targets: refined })),
       plain.length > 0 && this.#cpu.quantize({ ...job, targets: plain }),
     ] as const;
     // The buffers are in use until both have ended.
@@ -59,8 +70,9 @@ export class GpuJobs {
   }
 
   /** @returns whether the blocks are there */
-  async #refine(job: QuantizeJob): Promise<boolean> {
-    const { checks } = this.#gpu;
+  async #refine(card: CardWorker, job: QuantizeJob): Promise<boolean> {
+    const { checks } = card;
+    const batches = this.#batches.getOrInsertComputed(card, () => new Batches(card));
     const weights = job.rows * job.columns;
     const kindOf = ({ type }: Target): string => `${type} ${job.headGram !== undefined}`;
     const sample = job.targets.filter((target) => checks.due(kindOf(target), weights) > 0);
@@ -71,7 +83,7 @@ export class GpuJobs {
       into: new Uint8Array(target.into.length),
     }));
     const running = [
-      this.#join(job),
+      batches.join(job),
       sample.length > 0 && this.#cpu.quantize({ ...job, targets: copies }),
     ] as const;
     await Promise.allSettled(running);
@@ -83,11 +95,24 @@ export class GpuJobs {
     const isSame = (copy: Target, at: number): boolean =>
       Buffer.compare(copy.into, sample[at]?.into ?? new Uint8Array(0)) === 0;
     if (repeated.ok && copies.every(isSame)) return true;
-    await this.#gpu.reportMismatch('blocks');
+    await card.reportMismatch('blocks');
     return false;
   }
+}
 
-  #join(job: QuantizeJob): Promise<boolean> {
+/** Gathers the jobs of one card. */
+class Batches {
+  readonly #card: CardWorker;
+  #waiting: Waiting[] = [];
+  #quiet: NodeJS.Timeout | undefined;
+  #isBatchDue = false;
+
+  constructor(card: CardWorker) {
+    this.#card = card;
+  }
+
+  /** @returns whether the blocks are there */
+  join(job: QuantizeJob): Promise<boolean> {
     const isMade = new Deferred<boolean>();
     this.#waiting.push({ job, isMade });
     clearTimeout(this.#quiet);
@@ -108,7 +133,7 @@ export class GpuJobs {
       return batch;
     };
     try {
-      const areMade = await this.#gpu.use(async (card) => {
+      const areMade = await this.#card.use('weights', async (card) => {
         const jobs = take().map(({ job }) => job);
         await card.testTypes(jobs.flatMap(({ targets }) => targets.map(({ type }) => type)));
         return (await card.open()).refine(jobs);

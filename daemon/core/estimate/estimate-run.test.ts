@@ -12,6 +12,7 @@ import type { BlockTypeName } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { planRun } from '../plan/plan.ts';
+import type { Devices } from '../schedule/devices.ts';
 import { estimating } from './estimate-run.ts';
 import { estimateFaults, faultsOf, RESERVE_BYTES, withRemedy } from './fit.ts';
 import { placeWork } from './place-work.ts';
@@ -78,8 +79,12 @@ const offers = {
   diskBytes: fc.constantFrom(0, 5 * MIB, 30 * MIB, 70 * MIB, 4096 * MIB),
 };
 /** Layers take a machine as long as row groups do. */
-type WishedOffer = Omit<EstimateOffer, 'peer' | 'isLocal' | 'multiplicationsPerSecond'>;
+type WishedOffer = Omit<EstimateOffer, 'peer' | 'isLocal' | 'devices'>;
 const anyOffer: fc.Arbitrary<WishedOffer> = fc.record(offers);
+
+function cpuAlone(bytesPerSecond: number, multiplicationsPerSecond: number): Devices {
+  return { cpu: { threads: 2, bytesPerSecond, multiplicationsPerSecond }, cards: [] };
+}
 
 interface TypeChoice {
   readonly layerRows: readonly number[];
@@ -120,9 +125,8 @@ function requestOf({
     plan: planOf(layerRows, embeddingRows, types),
     names: types,
     peers: requested.offers.map((offer, at) => {
-      const multiplicationsPerSecond = 200 * offer.speed;
       const named = { peer: `p${at}`, name: `box ${at}`, isLocal: at === 0 };
-      return { ...offer, ...named, multiplicationsPerSecond };
+      return { ...offer, ...named, devices: cpuAlone(offer.speed, 200 * offer.speed) };
     }),
     costs: { speed: 1e8, reading: () => 1e-9, making: ({ type }) => secondsOf(type) },
     hashing: { bytesPerSecond: 1e9, threads: 2, files: [1e8] },
@@ -274,7 +278,7 @@ test('layers are distributed by matmul speed, not by quantization speed', () => 
   const rates = [1e10, 8e10];
   const peers = request.peers.map((peer, at) => ({
     ...peer,
-    multiplicationsPerSecond: 2 * (rates[at] ?? 0),
+    devices: cpuAlone(peer.speed, 2 * (rates[at] ?? 0)),
   }));
   const work = 1000 * COLUMNS * 512;
   // One layer and eight; and the first group through both.

@@ -126,8 +126,8 @@ function whyIdle(
   { linkBound, limit }: PlacedWork,
   { offer, stage }: PeerWork,
 ): string | undefined {
-  const { peer, link, isFar, isLocal, multiplicationsPerSecond } = offer;
-  if (measuring && isFar && multiplicationsPerSecond > 0 && stage === undefined)
+  const { peer, link, isFar, isLocal, devices } = offer;
+  if (measuring && isFar && devices.cpu.multiplicationsPerSecond > 0 && stage === undefined)
     return 'it is not used for calibration, since the others would wait for its internet connection';
   if (link && linkBound.includes(peer)) return `it gets no layers: ${whyLinkBound(link)}`;
   return isLocal ? undefined : limit && `it cannot help with quantizing: ${limitTexts[limit]}`;
@@ -154,12 +154,14 @@ function named({ peers }: EstimateRequest, remedy: FitRemedy): Headroom {
   return { ...rest, name: peers.find((offer) => offer.peer === peer)?.name ?? peer };
 }
 
-function basisOf({ peers, downloadBytes }: EstimateRequest): string[] {
+function basisOf(request: EstimateRequest): string[] {
+  const { peers, downloadBytes } = request;
   const others = peers.filter(({ isLocal }) => !isLocal);
   const all = [
     others.length === 0
       ? 'with the speed that this machine has measured'
       : 'with the speeds that the machines measured when they started',
+    ...peers.map((offer) => cardsText(request, offer)),
     ...others.map(linkText),
     downloadBytes === 0
       ? ''
@@ -167,6 +169,20 @@ function basisOf({ peers, downloadBytes }: EstimateRequest): string[] {
     FAST_DISKS,
   ];
   return all.filter((sentence) => sentence !== '');
+}
+
+function cardsText(
+  { measuring, searching, scoring }: EstimateRequest,
+  { name, isLocal, devices, refiningSpeed }: EstimateOffer,
+): string {
+  const hasLayers = [measuring, searching?.pass, scoring].some((pass) => pass?.cardShare);
+  const used = devices.cards.filter(
+    (card) =>
+      (hasLayers && card.multiplicationsPerSecond > 0) ||
+      (refiningSpeed !== undefined && card.refinedBytesPerSecond > 0),
+  );
+  if (used.length === 0) return '';
+  return `on ${used.map((card) => card.name).join(' and ')}${isLocal ? '' : ` in ${name}`}`;
 }
 
 function linkText({ name, link, isFar }: EstimateOffer): string {

@@ -11,7 +11,8 @@ import type { FaultKind } from '../../../proto/fault.ts';
 import { exitCodes } from '../../../proto/fault.ts';
 import { inTerminal, remedies } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
-import { LEASES_BEYOND_THREADS, type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
+import { countLeases } from '../schedule/devices.ts';
+import { type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
 import {
   type EstimateOffer,
   type EstimateRequest,
@@ -240,19 +241,14 @@ export function withRemedy(request: EstimateRequest, remedy: FitRemedy): Estimat
     case 'machine': {
       const { diskBytes, ramBytes: memoryBytes } = remedy;
       const speed = Math.max(costs.speed, ...peers.map((offer) => offer.speed));
-      const offeredSpeeds = peers.map((offer) => offer.multiplicationsPerSecond);
+      const offeredSpeeds = peers.map(({ devices }) => devices.cpu.multiplicationsPerSecond);
       const multiplicationsPerSecond = Math.max(measuring?.speed ?? 0, ...offeredSpeeds);
-      const added = {
-        peer: 'another',
-        name: 'another',
-        leasesMax: ADDED_THREADS + LEASES_BEYOND_THREADS,
-      };
+      const cpu = { threads: ADDED_THREADS, bytesPerSecond: speed, multiplicationsPerSecond };
+      const devices = { cpu, cards: [] };
+      const added = { peer: 'another', name: 'another', ...countLeases(devices, false), devices };
       return {
         ...request,
-        peers: [
-          ...peers,
-          { ...added, memoryBytes, diskBytes, speed, multiplicationsPerSecond, isLocal: false },
-        ],
+        peers: [...peers, { ...added, memoryBytes, diskBytes, speed, isLocal: false }],
       };
     }
     case 'compute-here': {
@@ -260,7 +256,8 @@ export function withRemedy(request: EstimateRequest, remedy: FitRemedy): Estimat
       if (here === undefined || isComputing(here)) return request;
       const multiplicationsPerSecond = measuring?.speed ?? 0;
       return changed(here.peer, (offer) => {
-        return { ...offer, speed: costs.speed, multiplicationsPerSecond };
+        const cpu = { ...offer.devices.cpu, bytesPerSecond: costs.speed, multiplicationsPerSecond };
+        return { ...offer, speed: costs.speed, devices: { ...offer.devices, cpu } };
       });
     }
   }

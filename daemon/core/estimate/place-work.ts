@@ -10,6 +10,7 @@
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Task } from '../plan/plan.ts';
 import type { Limit } from '../schedule/balance.ts';
+import { layerSpeed } from '../schedule/devices.ts';
 import {
   type HomeStage,
   type HomesRequest,
@@ -126,11 +127,8 @@ function leastBytes(
   );
 }
 
-// Each machine gets a lease for each thread, and two more: see roles/shared/offers.ts.
-export const LEASES_BEYOND_THREADS = 2;
-
-function threadsOf({ leasesMax, isLocal }: EstimateOffer): number {
-  return Math.max(1, isLocal ? Math.floor(leasesMax / 2) : leasesMax - LEASES_BEYOND_THREADS);
+function threadsOf({ devices }: EstimateOffer): number {
+  return Math.max(1, devices.cpu.threads);
 }
 
 function stagesOf(
@@ -141,9 +139,11 @@ function stagesOf(
   const { measuring, workersDownload, overlapsPasses } = request;
   const work = runWorkOf(request);
   if (work === undefined) return { stages: [], whole: [], unplaced: undefined, linkBound: [] };
+  // As in the run, whose homes serve all its passes.
+  const pass = { cardShare: (measuring ?? request.searching?.pass ?? request.scoring)?.cardShare };
   const peers = strong(workers, 'layer').map(({ peer, diskBytes, isLocal, ...offer }) => ({
     peer,
-    speed: offer.multiplicationsPerSecond,
+    speed: layerSpeed(offer.devices, pass),
     isLocal,
     holds: () => false,
     [offer.isFar ? 'link' : 'lan']: offer.link,

@@ -10,6 +10,7 @@ import type { ModelTensor } from '../models/family.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { gramSpanOf, isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
+import type { Devices, PassKind } from '../schedule/devices.ts';
 import { LAYER_SHARE, type RunWork } from '../schedule/homes.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
@@ -18,8 +19,7 @@ export interface EstimateOffer extends PeerOffer {
   /** The machine's name in JSON: `local` for the one that has SOURCE, which people know as `called`. */
   readonly name: string;
   readonly called?: string;
-  /** As Hello.multiplicationsPerSecond. */
-  readonly multiplicationsPerSecond: number;
+  readonly devices: Devices;
   /** Whether its link crosses the internet. */
   readonly isFar?: boolean;
 }
@@ -43,20 +43,18 @@ export interface QuantizeCosts {
   readonly making: (way: Making) => number;
 }
 
-export interface MeasuringWork {
+export interface MeasuringWork extends PassKind {
   readonly layers: readonly LayerCost[];
   readonly mayCut: (boundary: number) => boolean;
   readonly replicas: number;
-  /** The size of the Gram matrices of all layers. Default: none. */
-  readonly gramBytes?: number;
   readonly chunks: number;
   /** Tokens per chunk. */
   readonly positions: number;
   /** The least memory with which a machine can run the layers [from, to). */
   readonly stageRam: (from: number, to: number, threads: number) => number;
-  /** For layers, on the machine that was measured. */
+  /** For layers, on the CPU that was measured. */
   readonly multiplicationsPerSecond: number;
-  /** The speed that this machine offers, or would offer if it computed: as Hello.multiplicationsPerSecond. */
+  /** The speed that its CPU offers, or would offer if it computed: as Hello.multiplicationsPerSecond. */
   readonly speed: number;
 }
 

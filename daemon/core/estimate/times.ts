@@ -9,7 +9,7 @@
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
-import type { Plan } from '../plan/plan.ts';
+import { layerSpeed } from '../schedule/devices.ts';
 import {
   arrivalSeconds,
   sendingSeconds,
@@ -20,6 +20,7 @@ import {
 } from '../schedule/homes.ts';
 import { levelSpeeds, quantizeSeconds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
+import { peerSeconds as loadSeconds, totalLoad } from '../schedule/task-costs.ts';
 import { travelSeconds } from '../schedule/transfer-time.ts';
 import type { PeerWork, PlacedLayers, PlacedWork } from './place-work.ts';
 import {
@@ -212,13 +213,15 @@ function pipelineSeconds(
 /** The time of one machine for all chunks in a stage. */
 function aloneSeconds(
   pass: MeasuringWork,
-  { homes }: PlacedLayers,
+  { homes, peers }: PlacedLayers,
   stage: Stage,
-  { multiplicationsPerSecond: offered, link, isFar }: EstimateOffer,
+  { devices, link, isFar }: EstimateOffer,
 ): number {
+  const offered = layerSpeed(devices, pass);
   const tokens = pass.chunks * pass.positions;
   // A machine that differs from this one by no more than noise counts as equal.
-  const own = homes?.request.peers.find(({ isLocal }) => isLocal)?.speed ?? 0;
+  const local = peers.find(({ offer }) => offer.isLocal)?.offer;
+  const own = local === undefined ? 0 : layerSpeed(local.devices, pass);
   const speed = new Set(levelSpeeds([own, offered])).size === 1 ? own : offered;
   const rate = (pass.multiplicationsPerSecond * speed) / pass.speed;
   const computing = stageSum(pass, stage, 'multiplications') / rate;
@@ -268,11 +271,6 @@ function quantizingSeconds(request: EstimateRequest, { peers, held }: PlacedWork
   return Number.isFinite(seconds) ? seconds : null;
 }
 
-/** The speed of a machine, relative to the one that was measured. */
-function rateOf({ costs }: EstimateRequest, { speed }: EstimateOffer): number {
-  return speed / costs.speed;
-}
-
 /** Seconds that a machine computes, at most those of the stages. */
 export function peerSeconds(
   request: EstimateRequest,
@@ -282,21 +280,19 @@ export function peerSeconds(
 ): number | null {
   const { plan, costs, measuring } = request;
   if (offer.speed === 0) return 0;
-  const own = sum(tasks.map((index) => secondsOf(plan, index, costs))) / rateOf(request, offer);
+  const made = tasks.flatMap((index) => plan.tasks[index] ?? []);
+  const load = totalLoad(made, (task) => taskSeconds(task, costs) * costs.speed);
+  const own = loadSeconds({ ...offer, link: undefined }, load);
   const longest = times.find((time) => time.stage === 'quantize')?.seconds ?? own;
   const quantizing = Math.min(own, longest);
   if (measuring === undefined || stage === undefined) return quantizing;
   const { multiplicationsPerSecond } = measuring;
   const team = placed.peers.filter((peer) => stage.peers.includes(peer.offer.peer));
-  const speed = sum(team.map((peer) => peer.offer.multiplicationsPerSecond)) / measuring.speed;
+  const speed =
+    sum(team.map((peer) => layerSpeed(peer.offer.devices, measuring))) / measuring.speed;
   const all = stageWork(measuring, stage) / (multiplicationsPerSecond * speed);
   const measuringSeconds = times.find((time) => time.stage === 'measure')?.seconds ?? all;
   return quantizing + Math.min(all, measuringSeconds);
-}
-
-function secondsOf(plan: Plan, index: number, costs: EstimateRequest['costs']): number {
-  const task = plan.tasks[index];
-  return task === undefined ? 0 : taskSeconds(task, costs);
 }
 
 export function sum(numbers: readonly number[]): number {

@@ -62,9 +62,17 @@ const activities = {
 
 /** None for one that has left or was banned. Guests do not report their usage. */
 function guestLine(guest: GuestView, { machineRuns }: MachineFacts): UntimedLine[] {
-  const { name, fingerprint, state, activity, pause, done, confirmed } = guest;
+  const { name, fingerprint, state, activity, pause, done, confirmed, cards } = guest;
   if (state === 'left' || state === 'out') return [];
-  const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
+  const line = {
+    name,
+    fingerprint,
+    cards,
+    isLeaving: false,
+    mayApprove: false,
+    memory: {},
+    disk: {},
+  };
   const why = `has finished ${done} results, of which ${confirmed} are confirmed`;
   if (state === 'away')
     return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
@@ -128,6 +136,7 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
       needed: needed?.ramBytes,
     },
     disk: { offered, used: usage?.diskBytes, needed: needed?.diskBytes },
+    cards: member.cards,
   };
 }
 

@@ -58,7 +58,7 @@ export function balance(takers: readonly Taker[], load: Load, isLinkShared = tru
   const speed = local?.offer.speed ?? 0;
   const link = isLinkShared ? sharedLink(takers.map(({ offer }) => offer)) : undefined;
   const isUseful = ({ offer }: Taker): boolean =>
-    offer.isLocal || !isLinkShared || isWorthSending(speed, offer, load);
+    offer.isLocal || !isLinkShared || isWorthSending(local?.offer, offer, load);
   const among = (isIn: (taker: Taker) => boolean): Balance => {
     const open = takers.map((taker) => (isIn(taker) ? taker : { ...taker, partMax: 0 }));
     const sum = (parts: readonly number[] = []): number => parts.reduce((a, b) => a + b, 0);

@@ -123,7 +123,7 @@ export class TaskInputs {
   loadOn(offer: PeerOffer | undefined, index: number): Load {
     const [task, work = 0] = [this.tasks[index], this.#work[index]];
     if (task === undefined || !this.hasSource(index)) return noLoad();
-    if (offer?.isLocal) return { ...noLoad(), tasks: 1, work };
+    if (offer?.isLocal) return { ...loadOf(task, work, true), returnedBytes: 0 };
     return loadOf(task, work, this.workersDownload || (!!offer && this.has(offer.peer, index)));
   }
 }
@@ -274,7 +274,7 @@ function isHelpEnough(seconds: number, local: Share, shares: readonly Share[]): 
   let busy = peerSeconds(local.offer, local.load);
   for (const { offer, load, kept } of homes) {
     const part = scale * kept;
-    busy += part * servingSeconds(speed, offer, load) + ((1 - part) * load.work) / speed;
+    busy += part * servingSeconds(speed, offer, load) + (1 - part) * peerSeconds(local.offer, load);
   }
   return busy <= seconds;
 }

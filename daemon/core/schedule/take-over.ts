@@ -92,7 +92,7 @@ function finishSeconds(idle: Backlog, owner: Backlog, task: number, stage: Stage
   const seconds = idle.secondsWith(load, nowMs);
   if (offer.isLocal || inputs.workersDownload) return seconds;
   // Between two workers the coordinator's part stays the same, but its link may be what delays the owner.
-  if (owner.offer.isLocal && !isWorthSending(owner.offer.speed, offer, load))
+  if (owner.offer.isLocal && !isWorthSending(owner.offer, offer, load))
     return Number.POSITIVE_INFINITY;
   const carried = peers.reduce((sum, peer) => addLoad(sum, peer.load), addLoad(noLoad(), load));
   return Math.max(seconds, linkSeconds(sharedLink(peers.map((peer) => peer.offer)), carried));

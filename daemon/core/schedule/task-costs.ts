@@ -21,8 +21,10 @@ export interface PeerOffer {
   readonly memoryBytes: number;
   /** It gets new leases only when it has room for this many, so that they share a message. Default: 1. */
   readonly leaseBatch?: number;
-  /** Work per second; with 0 it gets only tasks that read no source. */
+  /** Work per second of its CPU; with 0 it gets only tasks that read no source. */
   readonly speed: number;
+  /** That of its graphics cards, which then do all its refining. */
+  readonly refiningSpeed?: number | undefined;
   /** Source bytes it has space for; a peer that reads SOURCE itself needs none. */
   readonly diskBytes: number;
   /** Whether it is the coordinator, which reads SOURCE: only that can make tensors without a source. */
@@ -35,6 +37,8 @@ export interface PeerOffer {
 export interface Load {
   tasks: number;
   work: number;
+  /** The part of the work that a graphics card can do. */
+  refining: number;
   /** From the coordinator to the peer, and back; 0 for the coordinator's own tasks. */
   sentBytes: number;
   returnedBytes: number;
@@ -64,6 +68,9 @@ const LEASE_BYTES = 300_000;
 // The model is rough, so the coordinator gives work away only if that clearly saves it time.
 const SENDING_SHARE_MAX = 0.7;
 
+/** The share of a card's work that the CPU still does: to read, copy and hash it, and to repeat a sample. */
+export const HOST_SHARE = 0.05;
+
 /** The work of quantizing one weight, in a row of this many columns. */
 export function weightWork(
   { type, isRefined }: Pick<Extent, 'type' | 'isRefined'>,
@@ -78,18 +85,32 @@ export function weightWork(
 }
 
 export function taskWork(task: Task): number {
+  return TASK_WORK + FILE_WORK * task.group.sourceBytes + extentsWork(task, () => true);
+}
+
+/** The share of the task's work that goes into refined blocks. */
+export function refiningShare(task: Task): number {
+  if (task.moments === undefined) return 0;
+  return extentsWork(task, ({ isRefined }) => isRefined === true) / taskWork(task);
+}
+
+function extentsWork(task: Task, counts: (extent: Extent) => boolean): number {
   const { group, columns, extents, importance } = task;
   let work = 0;
   for (const extent of extents)
-    work += weightWork(extent, columns, importance !== undefined, gramSpanOf(task));
-  return TASK_WORK + FILE_WORK * group.sourceBytes + work * group.rows * columns;
+    if (counts(extent))
+      work += weightWork(extent, columns, importance !== undefined, gramSpanOf(task));
+  return work * group.rows * columns;
 }
 
-export const noLoad = (): Load => ({ tasks: 0, work: 0, sentBytes: 0, returnedBytes: 0 });
+export function noLoad(): Load {
+  return { tasks: 0, work: 0, refining: 0, sentBytes: 0, returnedBytes: 0 };
+}
 
 export function addLoad(sum: Load, load: Load, times = 1): Load {
   sum.tasks += times * load.tasks;
   sum.work += times * load.work;
+  sum.refining += times * load.refining;
   sum.sentBytes += times * load.sentBytes;
   sum.returnedBytes += times * load.returnedBytes;
   return sum;
@@ -100,7 +121,13 @@ export function loadOf(task: Task, work: number, hasInputs: boolean): Load {
   const { group, columns, moments, memoryBytes } = task;
   const inputBytes = group.sourceBytes + (moments ? squareBytes(columns, moments.span) : 0);
   const returnedBytes = memoryBytes - group.sourceBytes;
-  return { tasks: 1, work, sentBytes: hasInputs ? 0 : inputBytes, returnedBytes };
+  const refining = work * refiningShare(task);
+  return { tasks: 1, work, refining, sentBytes: hasInputs ? 0 : inputBytes, returnedBytes };
+}
+
+/** The load of these tasks on a worker that has their inputs. */
+export function totalLoad(tasks: readonly Task[], workOf = taskWork): Load {
+  return tasks.reduce((sum, task) => addLoad(sum, loadOf(task, workOf(task), true)), noLoad());
 }
 
 /** Processor seconds of a machine for the bytes that it moves over a link. */
@@ -129,12 +156,18 @@ export function servingSeconds(localSpeed: number, { link }: PeerOffer, load: Lo
   return movingSeconds(localSpeed, link, load, [load.sentBytes, load.returnedBytes]);
 }
 
-/** Seconds that a peer takes for a load, if it has its link to itself. Transfers overlap with computing. */
-export function peerSeconds({ speed, link }: PeerOffer, load: Load): number {
+/** Seconds that a peer takes for a load, if it has its link to itself. Its devices and its link work at the same time. */
+export function peerSeconds(
+  offer: Pick<PeerOffer, 'speed' | 'refiningSpeed' | 'link'>,
+  load: Load,
+): number {
   if (load.tasks === 0) return 0;
+  const { speed, refiningSpeed, link } = offer;
   const { work, sentBytes, returnedBytes } = load;
-  const busy = work / speed + movingSeconds(speed, link, load, [returnedBytes, sentBytes]);
-  return Math.max(busy, linkSeconds(link, load));
+  const onCards = refiningSpeed === undefined ? 0 : load.refining;
+  const moving = movingSeconds(speed, link, load, [returnedBytes, sentBytes]);
+  const ofCpu = (work - (1 - HOST_SHARE) * onCards) / speed + moving;
+  return Math.max(ofCpu, onCards / (refiningSpeed ?? 1), linkSeconds(link, load));
 }
 
 export function linkSeconds(link: LinkSpeed | undefined, load: Load): number {
@@ -152,8 +185,13 @@ export function roundTripSeconds(link: LinkSpeed | undefined, load: Load): numbe
 }
 
 /** Whether the coordinator saves time if `worker` takes this load. */
-export function isWorthSending(localSpeed: number, worker: PeerOffer, load: Load): boolean {
-  return servingSeconds(localSpeed, worker, load) <= (SENDING_SHARE_MAX * load.work) / localSpeed;
+export function isWorthSending(
+  local: PeerOffer | undefined,
+  worker: PeerOffer,
+  load: Load,
+): boolean {
+  if (local === undefined) return true;
+  return servingSeconds(local.speed, worker, load) <= SENDING_SHARE_MAX * peerSeconds(local, load);
 }
 
 /** The coordinator's own link, which all workers share: as fast as the fastest of theirs has shown. */

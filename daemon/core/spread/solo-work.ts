@@ -1,6 +1,8 @@
 /** Scales the estimate of a run to the machine that would compute it alone. */
 
-import type { Hello } from '../../../proto/peer/peer-messages.ts';
+import type { GraphicsCard, Hello } from '../../../proto/peer/peer-messages.ts';
+import { layerSpeed, refiningSpeed } from '../schedule/devices.ts';
+import { noLoad, peerSeconds } from '../schedule/task-costs.ts';
 import type { LinkSpeed } from '../schedule/transfer-time.ts';
 
 export type Speeds = Pick<Hello, 'bytesPerSecond' | 'multiplicationsPerSecond'>;
@@ -9,8 +11,10 @@ export type Speeds = Pick<Hello, 'bytesPerSecond' | 'multiplicationsPerSecond'>;
 export interface SoloWork {
   /** In their order, without the download. */
   readonly stages: readonly { readonly stage: string; readonly seconds: number }[];
-  /** Of the machine that takes these seconds. */
+  /** Of the CPU that takes these seconds. */
   readonly speeds: Speeds;
+  /** What graphics cards can do of it: a share of its layers, and one of its quantizing. Default: nothing. */
+  readonly forCards?: { readonly cardShare: number; readonly refiningShare: number };
   readonly sourceBytes: number;
   readonly outputBytes: number;
   /** The part of those that is quick to make: see quick-blocks.ts. */
@@ -22,6 +26,7 @@ export interface SoloWork {
 }
 
 export interface Capacity extends Speeds, Pick<Hello, 'diskBytes' | 'ramBytes'> {
+  readonly cards?: readonly GraphicsCard[];
   /** From the hub to the machine, and from there to the coordinator. */
   readonly line: LinkSpeed;
 }
@@ -34,12 +39,21 @@ export function fitsOn(work: SoloWork, { diskBytes, ramBytes }: Capacity): boole
 
 /** Seconds to download the source and compute the run. */
 export function computeSeconds(
-  { stages, speeds, sourceBytes }: SoloWork,
+  { stages, speeds, forCards, sourceBytes }: SoloWork,
   machine: Capacity,
 ): number {
+  const { cardShare, refiningShare = 0 } = forCards ?? {};
+  const { cards = [] } = machine;
+  const multiplying = Math.max(1, layerSpeed({ cpu: machine, cards }, { cardShare }));
+  const offer = {
+    speed: Math.max(1, machine.bytesPerSecond),
+    refiningSpeed: refiningSpeed({ cards }),
+  };
   const scaled = stages.map(({ stage, seconds }) => {
-    const speed = PASSES.has(stage) ? 'multiplicationsPerSecond' : 'bytesPerSecond';
-    return (seconds * speeds[speed]) / Math.max(1, machine[speed]);
+    if (PASSES.has(stage)) return (seconds * speeds.multiplicationsPerSecond) / multiplying;
+    const work = seconds * speeds.bytesPerSecond;
+    const refining = stage === 'quantize' ? refiningShare * work : 0;
+    return peerSeconds(offer, { ...noLoad(), tasks: 1, work, refining });
   });
   return sum(scaled) + sourceBytes / machine.line.toBytesPerSecond;
 }

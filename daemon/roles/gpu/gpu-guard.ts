@@ -228,13 +228,14 @@ export class GpuGuard {
   }
 
   /** The call that has met the fault waits for this, so it must not wait for any run. */
-  async #onFault({ kind, why }: GpuFault): Promise<void> {
-    this.#parts.log.write('warn', `${why}: its work goes to the CPU`);
+  async #onFault({ kind, why, hasOtherCard }: GpuFault): Promise<void> {
+    const next = hasOtherCard ? 'another card' : 'the CPU';
+    this.#parts.log.write('warn', `${why}: its work goes to ${next}`);
     const running = [...this.#running].filter(({ attempt }) => !attempt.isCpuOnly);
     // The card may have been enabled since these runs have last stored anything.
     for (const { attempt } of running) attempt.log.addCard(LOCAL_PEER, this.#logs.counts.own);
     if (kind !== 'mismatch') {
-      const text = `${why}: the run goes on on the CPU`;
+      const text = `${why}: the run goes on on ${next}`;
       for (const { report } of running) report({ type: 'notice', text });
       return;
     }

@@ -1,5 +1,5 @@
 /**
- * Runs each guest job on a second machine, and accepts the result only if both sign the same digests.
+ * Runs each guest job on the CPU of a second machine, and accepts the result only if both sign the same digests.
  *
  *   job ──▶ a guest signs ──▶ drawn: second invite ──▶ the same digests ──▶ pulled from the first, stored
  *                                    a member ◀── they differ
@@ -287,8 +287,10 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       if (!open.over.signal.aborted) this.#failed(session, error, givenMs);
       if (open.words.length === 0) this.#close(open);
     };
+    // Two graphics cards with the same driver bug would confirm each other.
+    const request = { ...open.job.request, isCpuOnly: open.words.length > 0 || undefined };
     this.#guestNetwork.network
-      .call(session.peer, open.job.request, { signal, use })
+      .call(session.peer, request, { signal, use })
       .catch(failed)
       .then(() => this.#give())
       .catch((error: unknown) => this.#kind.stop.abort(error));

@@ -464,7 +464,7 @@ function sourceShares(plan: Plan, offer: Offer, network: Network): Map<PeerId, n
   const others = network.peers().filter(isWorking);
   // Machines get the most if they download it themselves.
   const schedule = new Schedule(plan, true);
-  const peers = [localOffer(offer), ...others.map((each) => offerOf(each))];
+  const peers = [localOffer(offer, plan), ...others.map((each) => offerOf(each, plan))];
   schedule.step({ kind: 'peers-joined', peers }, 0);
   const shares = plannedShares(plan, schedule, (peer) => peer);
   return new Map(shares.map(({ name, sourceBytes }) => [name, sourceBytes]));

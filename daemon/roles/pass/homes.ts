@@ -13,6 +13,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import type { HomePlan } from '../../core/run/conditions.ts';
 import { DISK_SHARE, findHome, findPlannedStages } from '../../core/run/home-plan.ts';
+import { type Devices, layerSpeed } from '../../core/schedule/devices.ts';
 import {
   type HomeStage,
   type HomesRequest,
@@ -27,12 +28,13 @@ import { layerNumbers } from '../../core/schedule/layer-costs.ts';
 import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
 import type { LayerCost, Stage } from '../../core/schedule/stages.ts';
 import { byteSeconds, type Load } from '../../core/schedule/task-costs.ts';
-import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
+import type { FindCardShare } from '../../ports/gpu.ts';
+import type { ConnectedPeer, Kernels, Layer, Network, Source } from '../../ports/index.ts';
 import type { UndoPorts } from '../../ports/undo-log.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
-import { isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
+import { devicesOf, isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
 import { Provenance } from '../shared/provenance.ts';
 import { openWorkerFolder, type WorkerFolder } from '../shared/worker-folder.ts';
 import { SendOrder } from './measure-links.ts';
@@ -41,6 +43,7 @@ interface HomesPorts extends UndoPorts {
   /** Undefined if this machine works alone. */
   readonly network: Network | undefined;
   readonly offer: Offer;
+  readonly findCardShare: FindCardShare;
   readonly kernels: Pick<Kernels, 'sha256'>;
 }
 
@@ -58,6 +61,7 @@ class RunState {
   readonly noticed = new Set<PeerId>();
   readonly processor = new Semaphore(1);
   followed: FollowedPlan | undefined;
+  layers: readonly Layer[] | undefined;
 }
 
 export class Homes {
@@ -224,12 +228,17 @@ export class Homes {
     return known;
   }
 
+  /** Tells what graphics cards can do of the run. The first layers count for all its passes, which share the homes. */
+  expectLayers(layers: readonly Layer[] | undefined): void {
+    this.#run.layers ??= layers;
+  }
+
   /** What a machine offers to a pass. @param connected undefined for this one */
   offerOf(connected: ConnectedPeer | undefined): MeasuringPeer {
     const peer = connected?.peer ?? LOCAL_PEER;
     return {
       peer,
-      speed: (connected?.hello ?? this.#ports.offer).multiplicationsPerSecond,
+      speed: this.#speedOf(devicesOf(connected ?? this.#ports.offer)),
       spaceBytes: connected ? this.#spaceOn(connected) : Number.MAX_SAFE_INTEGER,
       isLocal: connected === undefined,
       holds: [...(this.#holds.get(peer) ?? [])],
@@ -306,6 +315,12 @@ export class Homes {
     // A worker that has kept the blocks of the files needs no more.
     const fitting = this.withSpaceFor(Math.max(0, bytes / all - this.#keptShare));
     if (this.workers.some(({ peer }) => !fitting.has(peer))) this.close(true);
+  }
+
+  #speedOf(devices: Devices): number {
+    const { layers } = this.#run;
+    const cardShare = layers && devices.cards.length > 0 ? this.#ports.findCardShare(layers) : 0;
+    return layerSpeed(devices, { cardShare });
   }
 
   #keptLayers(peer: PeerId): number[] {

@@ -74,6 +74,7 @@ export class PassLeases {
       mayCut: (boundary: number) => model.boundaries[boundary] !== undefined,
     };
     const left = { groups: this.groups.length, tokens: model.positions * this.#chunks };
+    homes.expectLayers(model.layers);
     this.measurement = new Measurement({
       ...plan,
       homes: homes.place(of.stage, { ...plan, left }),

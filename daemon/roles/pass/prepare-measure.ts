@@ -22,6 +22,7 @@ import { type LayerPiece, type WeightSource, weightSources } from '../../core/pl
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { HomeStage } from '../../core/schedule/homes.ts';
 import type { Pass } from '../../core/score/passes.ts';
+import type { FindCardShare } from '../../ports/gpu.ts';
 import type {
   Clock,
   DurableFiles,
@@ -60,6 +61,7 @@ export interface MeasureTools extends UndoPorts {
   /** Starts threads of its own at each call; the caller closes it. */
   readonly openForward: (options?: ForwardOptions) => ForwardKernels;
   readonly sizeScratch: ForwardKernels['sizeScratch'];
+  readonly findCardShare: FindCardShare;
   /** As Hello.multiplicationsPerSecond, for all threads that this machine's runs may use. */
   readonly multiplicationsPerSecond: () => Promise<number>;
   readonly measurements: DurableFolders;

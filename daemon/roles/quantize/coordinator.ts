@@ -25,7 +25,7 @@ import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
 import { Machines } from '../shared/machines.ts';
-import { LOCAL_PEER, localOfferFor, offerOf, plannedShares } from '../shared/offers.ts';
+import { isRefining, LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import type { BlocksShare, BlocksWork } from '../shared/provenance.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
@@ -86,8 +86,8 @@ export class Coordinator {
       onJoined: (machines) => {
         const peers = machines.map(({ peer, connected }) =>
           connected
-            ? offerOf(connected, outputBytes?.get(peer))
-            : localOfferFor(parts.plan, parts.offer),
+            ? offerOf(connected, parts.plan, outputBytes?.get(peer))
+            : localOffer(parts.offer, parts.plan),
         );
         this.#feed({ kind: 'peers-joined', peers });
         this.#noticeLimit();
@@ -129,6 +129,8 @@ export class Coordinator {
    */
   async run(drain: AbortSignal): Promise<BlocksWork> {
     const { plan, assemblers, progress, proof, clock, watch } = this.#parts;
+    const { cards } = this.#parts.offer;
+    if (cards !== undefined && isRefining(plan)) await cards.time('weights');
     const isSealed = (): boolean => assemblers.every((assembler) => assembler.isSealed);
     const onDrain = (): void => this.#feed({ kind: 'drain' });
     drain.addEventListener('abort', onDrain, { once: true });

@@ -17,11 +17,12 @@ import { describeTask, leaseOf } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { guestSeconds, savingTime, workOf } from '../../core/schedule/guest-work.ts';
 import type { Schedule } from '../../core/schedule/schedule.ts';
+import { peerSeconds, totalLoad } from '../../core/schedule/task-costs.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { CrossCheck, type Job } from '../guests/cross-check.ts';
 import { type Guests, Withdrawn } from '../guests/offloading.ts';
 import { partOf } from '../shared/machines.ts';
-import { isWorking, LOCAL_PEER } from '../shared/offers.ts';
+import { isWorking, LOCAL_PEER, localOffer, offerOf } from '../shared/offers.ts';
 import { pullChecked } from '../shared/retry.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import type { Made, Results } from './results.ts';
@@ -63,11 +64,17 @@ export class OffloadedTasks {
     if (guestNetwork === undefined || cluster === undefined) return;
     const work = workOf(plan.tasks);
     const largest = plan.tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 1);
+    const load = totalLoad(plan.tasks);
     const trustedSpeed = (): number =>
       cluster.network
         .peers()
         .filter(isWorking)
-        .reduce((sum, { hello }) => sum + hello.bytesPerSecond, offer.bytesPerSecond);
+        .map((each) => offerOf(each, plan))
+        .concat(localOffer(offer, plan))
+        .reduce(
+          (sum, each) => sum + load.work / peerSeconds({ ...each, link: undefined }, load),
+          0,
+        );
     this.#crossCheck = new CrossCheck<Lease>(
       {
         ...{ run: cluster.run, stop, atOnce: 2 },

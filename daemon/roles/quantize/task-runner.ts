@@ -22,10 +22,10 @@ import {
 import { formOf } from '../../core/models/stored-form.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import { type Extent, gramSpanOf, type Plan, type Task } from '../../core/plan/plan.ts';
+import type { PeerOffer } from '../../core/schedule/task-costs.ts';
 import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports/index.ts';
 import { numberFaults } from '../shared/faults.ts';
 import { finishSpans } from '../shared/finish-spans.ts';
-import type { Offer } from '../shared/offers.ts';
 
 type Rows = Pick<Task, 'tensor' | 'group' | 'columns'>;
 
@@ -85,7 +85,7 @@ export class TaskRunner {
   async runAhead(
     tasks: readonly Task[],
     source: Pick<Source, 'read'>,
-    { leasesMax, memoryBytes }: Pick<Offer, 'leasesMax' | 'memoryBytes'>,
+    { leasesMax, memoryBytes }: Pick<PeerOffer, 'leasesMax' | 'memoryBytes'>,
     stop: AbortSignal,
   ): Promise<void> {
     const largest = tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 0);

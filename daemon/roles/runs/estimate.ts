@@ -40,6 +40,7 @@ import type { RunSpec } from '../../core/run/run-spec.ts';
 import { chooseStrategy, comparesPlainTypes } from '../../core/run/strategy.ts';
 import { countDownloads } from '../../core/run/stream-plan.ts';
 import { listOnDataDisk, listRequired, listWritten } from '../../core/run/work-disk.ts';
+import type { Devices } from '../../core/schedule/devices.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
@@ -52,7 +53,14 @@ import {
   syntheticWeight,
 } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
-import { isWorking, LOCAL_PEER, localOffer, offerOf } from '../shared/offers.ts';
+import {
+  devicesOf,
+  isRefining,
+  isWorking,
+  LOCAL_PEER,
+  localOffer,
+  offerOf,
+} from '../shared/offers.ts';
 import { doneEvent } from '../shared/progress.ts';
 import { recallSpeed, type Speeds } from '../shared/speed-cache.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
@@ -246,7 +254,10 @@ async function estimateRequest(
     threads: kernels.info.threads,
     files: hashedFiles(await listUnhashed(run), plan),
   };
-  const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
+  const passes = [measuring, scoring, searching?.pass].flatMap((pass) => pass ?? []);
+  if (passes.some(({ cardShare }) => cardShare)) await ports.offer.cards?.time('layers');
+  if (isRefining(plan)) await ports.offer.cards?.time('weights');
+  const peers = offersOf(ports, plan, costs, passes[0]);
   return await describeRequest(run, planned, {
     peers,
     costs,
@@ -262,6 +273,11 @@ type Benchmarks = Pick<
   'peers' | 'costs' | 'hashing' | 'measuring' | 'scoring' | 'searching'
 >;
 
+const NO_DEVICES: Devices = {
+  cpu: { threads: 0, bytesPerSecond: 0, multiplicationsPerSecond: 0 },
+  cards: [],
+};
+
 async function describeRequest(
   run: Run,
   { plan, outputs }: OutputsPlan,
@@ -272,7 +288,7 @@ async function describeRequest(
   const windowed = describeWindowedWork(run, offers);
   // The times of a run in windows start from those of the coordinator alone (window-times.ts).
   const peers = offers.map((offer) =>
-    windowed && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
+    windowed && !offer.isLocal ? { ...offer, speed: 0, devices: NO_DEVICES } : offer,
   );
   const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
   const downloadBytes = missing + (stream ? stream.downloadBytes - stream.fileBytes : 0);
@@ -335,25 +351,29 @@ function busyClock({ clock, spentSeconds }: RunPorts, whose: 'kernels' | 'proces
 /** The machines that are connected now, this one first. */
 function offersOf(
   { offer, memoryBytesMax, network, machine }: RunPorts,
+  plan: Plan,
   costs: QuantizeCosts,
-  measuring: MeasuringWork | undefined,
+  pass: MeasuringWork | undefined,
 ): EstimateOffer[] {
   const cluster = network();
-  const local = { ...localOffer(offer), memoryBytes: memoryBytesMax ?? offer.memoryBytes };
-  // The daemon of a single command has not benchmarked itself, since it is never compared with others.
-  const isAlone = cluster === undefined && local.speed > 0;
-  const speed = isAlone ? costs.speed : local.speed;
-  const multiplicationsPerSecond = isAlone
-    ? (measuring?.speed ?? 0)
-    : offer.multiplicationsPerSecond;
+  // The daemon of a single command has not benchmarked its CPU, since it is never compared with others.
+  const isAlone = cluster === undefined && offer.bytesPerSecond > 0;
+  const timed = { bytesPerSecond: costs.speed, multiplicationsPerSecond: pass?.speed ?? 0 };
+  const own = isAlone ? { ...offer, ...timed } : offer;
   const others = (cluster?.peers() ?? []).filter(isWorking);
   return [
-    { ...local, speed, multiplicationsPerSecond, name: local.peer, called: machine },
+    {
+      ...localOffer(own, plan),
+      memoryBytes: memoryBytesMax ?? offer.memoryBytes,
+      devices: devicesOf(own),
+      name: LOCAL_PEER,
+      called: machine,
+    },
     ...others.map((peer) => ({
-      ...offerOf(peer),
+      ...offerOf(peer, plan),
       memoryBytes: peer.hello.ramBytesMax ?? peer.hello.ramBytes,
+      devices: devicesOf(peer),
       isFar: peer.isFar,
-      multiplicationsPerSecond: peer.hello.multiplicationsPerSecond,
       name: peer.hello.name,
     })),
   ];
@@ -404,6 +424,7 @@ async function timePass(
       forward,
     ),
     speed,
+    cardShare: ports.findCardShare(model.layers),
     gramBytes: gramBytes(model.statistics.flat()),
     replicas,
     positions: model.positions,

@@ -20,7 +20,7 @@ import { inTurns } from '../../util/in-turns.ts';
 import { channelsOf, modelRead } from '../inputs/describe-source.ts';
 import { isTextOnly } from '../inputs/open-encoders.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
-import { isLeftAlone } from '../shared/offers.ts';
+import { isLeftAlone, localOffer } from '../shared/offers.ts';
 import { scalingNotices } from './advice/matrix-advice.ts';
 import { allocatedBytes } from './disk-space.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
@@ -58,7 +58,7 @@ export async function planBlocks(
   await whileHashing(run, outputs, async (stop) => {
     const ahead = await inTurns(planning({ ...unhashed, order: 'source' }), ports.clock);
     if (!isLeftAlone(ahead, ports.offer, ports.network()?.peers() ?? [])) return;
-    await runner.runAhead(ahead.tasks, source, ports.offer, stop);
+    await runner.runAhead(ahead.tasks, source, localOffer(ports.offer, ahead), stop);
   });
   const hashed = planning({ ...unhashed, fileDigests: await run.digests() });
   return { request: chosen.request, outputs, plan: await inTurns(hashed, ports.clock), runner };

@@ -11,7 +11,7 @@ import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Kernels, OutputFile, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
-import type { Offer } from '../shared/offers.ts';
+import { localOffer, type Offer } from '../shared/offers.ts';
 
 export interface ScratchParts {
   readonly plan: Plan;
@@ -94,7 +94,7 @@ export class ScratchBlocks {
 
   /** Runs the tasks whose blocks are missing, on as many threads as the memory allows. */
   async make(tasks: readonly Task[]): Promise<void> {
-    const { leasesMax, memoryBytes } = this.#parts.offer;
+    const { leasesMax, memoryBytes } = localOffer(this.#parts.offer, { tasks });
     const largest = tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 1);
     const length = Math.max(1, Math.min(leasesMax, Math.floor(memoryBytes / largest)));
     const waiting = tasks.values();

@@ -1,23 +1,34 @@
 /**
  * Collects what machines offer to a run, and the share of the plan that each would get.
  *
- *   Hello, settings ──▶ PeerOffer ──▶ schedule.ts      Plan + offers ──▶ PlannedShare, for the user
+ *   Hello, Standing, settings ──▶ Devices ──▶ PeerOffer ──▶ schedule.ts      Plan + offers ──▶ PlannedShare, for the user
  */
 
+import type { GraphicsCard } from '../../../proto/peer/peer-messages.ts';
 import type { Plan } from '../../core/plan/plan.ts';
+import {
+  type Cpu,
+  countLeases,
+  type Devices,
+  refiningSpeed,
+  withoutCards,
+} from '../../core/schedule/devices.ts';
 import { type PeerOffer, Schedule } from '../../core/schedule/schedule.ts';
+import type { GpuWorkKind } from '../../ports/gpu.ts';
 import type { ConnectedPeer } from '../../ports/index.ts';
 
 /** What this machine offers to its own run. */
-export interface Offer {
-  readonly leasesMax: number;
+export interface Offer extends Cpu {
   readonly memoryBytes: number;
-  /** As Hello.bytesPerSecond; 0 leaves all work that has a source to other peers. */
-  readonly bytesPerSecond: number;
-  /** As Hello.multiplicationsPerSecond; 0 leaves all layers to other peers. */
-  readonly multiplicationsPerSecond: number;
-  /** Whether a graphics card may refine now. */
-  readonly hasGpu?: () => boolean;
+  /** Undefined if it uses none. */
+  readonly cards?: OwnCards | undefined;
+}
+
+export interface OwnCards {
+  /** A card has no speeds until it has been timed. */
+  list(): readonly GraphicsCard[];
+  /** The first call for each kind of work takes seconds. */
+  time(kind: GpuWorkKind): Promise<void>;
 }
 
 export interface PlannedShare {
@@ -28,55 +39,45 @@ export interface PlannedShare {
 
 /** The coordinator's name for itself in its reports. */
 export const LOCAL_PEER = 'local';
-// This many overlap reading and writing with computing.
-const LEASES_BEYOND_THREADS = 2;
-// About the tasks of one layer of an 8B model.
-const GPU_LEASES = 192;
-const LEASE_BATCH_MAX = 16;
-// The control link has to buffer them all.
-const REMOTE_LEASES_MAX = 160;
 
-/** Each thread has a second task ready, which it can start while the main thread is busy. */
-export function countLocalLeases(threads: number): number {
-  return threads + Math.max(threads, LEASES_BEYOND_THREADS);
+/** Of this machine, or of a connected one. */
+export function devicesOf(machine: Offer | ConnectedPeer): Devices {
+  if ('hello' in machine) return { cpu: machine.hello, cards: machine.cards?.() ?? [] };
+  return { cpu: machine, cards: machine.cards?.list() ?? [] };
 }
 
-/** One batch is on its way back, and one waits for threads. Finished tasks also wait for the last of their lease. */
-export function countRemoteLeases(threads: number): number {
-  const batch = Math.min(threads, LEASE_BATCH_MAX);
-  const finished = threads > 1 ? batch : 0;
-  return Math.min(REMOTE_LEASES_MAX, threads + 2 * batch + finished);
+export function isRefining({ tasks }: Pick<Plan, 'tasks'>): boolean {
+  return tasks.some(({ moments }) => moments !== undefined);
 }
 
-export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): PeerOffer {
+function capacityFor(plan: Pick<Plan, 'tasks'>, all: Devices, isLocal: boolean) {
+  const devices = all.cards.length > 0 && isRefining(plan) ? all : withoutCards(all);
+  const speeds = { speed: devices.cpu.bytesPerSecond, refiningSpeed: refiningSpeed(devices) };
+  return { ...countLeases(devices, isLocal), ...speeds, isLocal };
+}
+
+export function localOffer(offer: Offer, plan: Pick<Plan, 'tasks'>): PeerOffer {
   return {
+    ...capacityFor(plan, devicesOf(offer), true),
     peer: LOCAL_PEER,
-    leasesMax,
-    memoryBytes,
-    speed: bytesPerSecond,
+    memoryBytes: offer.memoryBytes,
     diskBytes: Number.MAX_SAFE_INTEGER,
-    isLocal: true,
   };
 }
 
-/** A graphics card refines many tasks at once, as far as the memory allows. */
-export function localOfferFor({ tasks }: Plan, offer: Offer): PeerOffer {
-  const usesGpu = offer.hasGpu?.() === true && tasks.some(({ moments }) => moments !== undefined);
-  const leasesMax = usesGpu ? Math.max(offer.leasesMax, GPU_LEASES) : offer.leasesMax;
-  return localOffer({ ...offer, leasesMax });
-}
-
 /** @param outputBytes that outputs take of its disk */
-export function offerOf({ peer, hello, link }: ConnectedPeer, outputBytes = 0): PeerOffer {
+export function offerOf(
+  connected: ConnectedPeer,
+  plan: Pick<Plan, 'tasks'>,
+  outputBytes = 0,
+): PeerOffer {
+  const { peer, hello, link } = connected;
   return {
+    ...capacityFor(plan, devicesOf(connected), false),
     peer,
-    leasesMax: countRemoteLeases(hello.threads),
-    leaseBatch: Math.min(hello.threads, LEASE_BATCH_MAX),
     memoryBytes: hello.ramBytes,
-    speed: hello.bytesPerSecond,
     link: link(),
     diskBytes: Math.max(0, hello.diskBytes - outputBytes),
-    isLocal: false,
   };
 }
 
@@ -91,10 +92,10 @@ export function isLeftAlone(
   offer: Offer,
   connected: readonly ConnectedPeer[],
 ): boolean {
-  const others = connected.filter(isWorking).map((each) => offerOf(each));
+  const others = connected.filter(isWorking).map((each) => offerOf(each, plan));
   if (others.length === 0) return true;
   const schedule = new Schedule(plan);
-  schedule.step({ kind: 'peers-joined', peers: [localOffer(offer), ...others] }, 0);
+  schedule.step({ kind: 'peers-joined', peers: [localOffer(offer, plan), ...others] }, 0);
   return schedule.limit !== undefined;
 }
 

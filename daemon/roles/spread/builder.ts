@@ -44,6 +44,7 @@ import { Mutex } from '../../util/mutex.ts';
 import type { Attempt, GpuGuard } from '../gpu/gpu-guard.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { ReleasePorts } from '../release/release-ports.ts';
+import { onCpuOnly } from '../shared/cpu-only.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { makeDelivery } from './make-delivery.ts';
 
@@ -217,7 +218,7 @@ export class Builder {
       id,
       kind: 'assignment',
       mayOverwrite: false,
-      ports: this.#ports,
+      ports: order.assign.isCpuOnly ? onCpuOnly(this.#ports) : this.#ports,
       report: this.#reporter(order),
       drain: order.signal,
     } as const;

@@ -23,6 +23,7 @@ import { estimating } from '../../core/estimate/estimate-run.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
+import { totalLoad } from '../../core/schedule/task-costs.ts';
 import {
   assignmentId,
   assignmentOf,
@@ -79,7 +80,12 @@ export async function planSpread(
   if (why !== undefined) return { kind: 'ordinary', why };
   const context = { report: () => undefined, drain, execution: 'delegated' } as const;
   // The estimate is for one machine like this one, which can time its kernels even without threads.
-  const offer = { ...ports.offer, bytesPerSecond: 1, multiplicationsPerSecond: 1 };
+  const offer = {
+    ...ports.offer,
+    bytesPerSecond: 1,
+    multiplicationsPerSecond: 1,
+    cards: undefined,
+  };
   const alone = { ...ports, offer, network: () => undefined, skipsWeights: true };
   if (request.kind === 'release') {
     return await withRelease({ ...request, replaceTypes: true }, alone, context, (release) =>
@@ -209,13 +215,15 @@ function parseState(bytes: Uint8Array): SpreadState | undefined {
   return parseSpreadState(new TextDecoder().decode(bytes));
 }
 
-/** The estimate of `quantd plan` for this machine alone, without its present load. */
+/** The estimate of `quantd plan` for this machine's CPU alone, without its present load. */
 async function estimateWork(run: Run): Promise<SoloWork> {
   const { spec, described, strategy, ports } = run;
   const { outputs, plan } = await planExpected(run);
   const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes);
   const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
-  const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;
+  const { bytesPerSecond = 0, multiplicationsPerSecond = 0 } = request.peers[0]?.devices.cpu ?? {};
+  const { cardShare = 0 } = request.measuring ?? request.scoring ?? {};
+  const { work, refining } = totalLoad(plan.tasks);
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
   const temporary = strategy.disk.temporary.filter(({ name }) => name !== 'download');
   const outputBytes = bytesOf(outputs);
@@ -223,7 +231,8 @@ async function estimateWork(run: Run): Promise<SoloWork> {
     stages: inRunOrder(run, estimate.stages).flatMap(({ stage, seconds }) =>
       stage === 'download' || seconds === null ? [] : { stage, seconds },
     ),
-    speeds: { bytesPerSecond: speed, multiplicationsPerSecond },
+    speeds: { bytesPerSecond, multiplicationsPerSecond },
+    forCards: { cardShare, refiningShare: refining / Math.max(1, work) },
     sourceBytes,
     outputBytes,
     quickBytes: countQuickBytes(outputs),

@@ -23,7 +23,7 @@ import type { Watchers } from '../../util/watchers.ts';
 import { DEFAULT_BANDWIDTH, guestLine } from '../guests/guest-network.ts';
 import type { GuestPorts } from '../guests/offloading.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
-import { isWorking, LOCAL_PEER } from '../shared/offers.ts';
+import { devicesOf, isWorking, LOCAL_PEER } from '../shared/offers.ts';
 import type { Builder } from './builder.ts';
 
 /** A run as its machines get it. */
@@ -134,7 +134,13 @@ function localMachine(ports: PoolPorts, builder: Builder, away: AbortSignal): Ma
     owner: undefined,
     isNear: false,
     away,
-    capacity: () => ({ ...speeds, diskBytes: UNLIMITED, ramBytes: UNLIMITED, line }),
+    capacity: () => ({
+      ...speeds,
+      cards: devicesOf(speeds).cards,
+      diskBytes: UNLIMITED,
+      ramBytes: UNLIMITED,
+      line,
+    }),
     build: ({ assign, hub, readText }, onProgress, signal) =>
       builder.build({
         ...{ caller: LOCAL_PEER, assign, hub, ports: {}, onProgress, signal },
@@ -157,6 +163,7 @@ function memberMachine(network: Network, connected: ConnectedPeer, away: AbortSi
     ...{ peer, name: cleanName(hello.name), owner: undefined, isNear: !isFar, away },
     capacity: () => ({
       ...hello,
+      cards: devicesOf(connected).cards,
       ramBytes: hello.ramBytesMax ?? hello.ramBytes,
       line: { ...link(), toBytesPerSecond: hubSpeed() },
     }),
@@ -201,8 +208,11 @@ function guestMachine(
       const line = guestLine(connected);
       const isTimed = pulled.bytes >= TIMED_BYTES_MIN && pulled.ms > 0;
       const measured = isTimed && { fromBytesPerSecond: (1000 * pulled.bytes) / pulled.ms };
-      return { ...member.capacity(), line: { ...line, ...measured } };
+      return { ...member.capacity(), cards: [], line: { ...line, ...measured } };
     },
+    // Two graphics cards with the same driver bug would confirm each other.
+    build: (task, ...rest) =>
+      member.build({ ...task, assign: { ...task.assign, isCpuOnly: true } }, ...rest),
     ask: (ask, onPart, signal) => network.call(member.peer, ask, { signal, onPart }),
     read: async (blob, signal) => {
       if (!ranks.has(blob.run)) ranks.set(blob.run, ranks.size);

@@ -27,6 +27,7 @@ import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { readSlice } from '../proof/fragment-slices.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
+import { quantizingOnCpu } from '../shared/cpu-only.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { BlobStore } from '../stage/blob-store.ts';
@@ -74,6 +75,7 @@ export class Worker {
     const [runner, memory] = [new TaskRunner(parts.kernels), new Semaphore(parts.memoryBytes)];
     const [kept, processor] = [new BlobStore(parts), new Semaphore(1)];
     this.#ports = { ...parts, runner, memory, kept, processor };
+    const cpuPorts = { ...this.#ports, runner: new TaskRunner(quantizingOnCpu(parts.kernels)) };
     this.#outputs = new Outputs({ ...parts, own: (blob) => this.#made(blob) });
     this.methods = {
       ...this.#outputs.methods,
@@ -90,7 +92,10 @@ export class Worker {
         most: 1024,
         name: ({ run, tasks }) =>
           `${run} ${tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit))}`,
-        run: (work) => this.#within(work, (shared) => runLease(work, shared, this.#ports)),
+        run: (work) =>
+          this.#within(work, (shared) =>
+            runLease(work, shared, work.request.isCpuOnly ? cpuPorts : this.#ports),
+          ),
       },
       stage: {
         most: 512,

@@ -2,12 +2,14 @@
 //
 // QUANTD_EMULATED_GPU has its settings, separated by commas:
 //
+//   cards=N          how many there are; each has its own process, and so its own memory and counts
 //   memory=BYTES     what it has beyond the gigabyte that must stay free; 7 GB by default
 //   major=N          its compute capability
 //   units=1          emulates the matrix instructions, which is slow
 //   FAULT=KERNEL:N   from launch N of that kernel on. `wrong` spoils a bit in every KiB of each large download,
 //                    `error` fails the call, `crash` aborts, `hang` never returns, and `full` takes all memory
-//   log=FILE         gets the kernel's name for each launch, which helps to choose N
+//   faulty=INDEX     the only card that has the fault
+//   log=FILE         gets the card's index and the kernel's name for each launch, which helps to choose N
 #include <dlfcn.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -47,11 +49,12 @@ const size_t memory_bytes = kFreeBytesMin + std::stoull(Setting("memory", "70000
 const bool uses_matrix_units = Setting("units") == "1";
 std::map<uint64_t, size_t> allocations;
 size_t used_bytes = 0;
+std::string opened_index;
 std::map<std::string, size_t> launches;
 
 bool HasFault(const char* fault) {
   const std::string trigger = Setting(fault);
-  if (trigger.empty()) return false;
+  if (trigger.empty() || Setting("faulty", opened_index.c_str()) != opened_index) return false;
   const size_t colon = trigger.find(':');
   return launches[trigger.substr(0, colon)] >= std::stoull(trigger.substr(colon + 1));
 }
@@ -76,7 +79,7 @@ extern "C" {
 
 int cuInit() { return 0; }
 int cuDevicePrimaryCtxSetFlags_v2() { return 0; }
-int cuDevicePrimaryCtxRetain() { return 0; }
+int cuDevicePrimaryCtxRetain(void**, int index) { return Answer(&opened_index, std::to_string(index)); }
 int cuCtxSetCurrent() { return 0; }
 int cuCtxSetLimit() { return 0; }
 int cuCtxSynchronize() { return 0; }
@@ -86,7 +89,7 @@ int cuEventRecord() { return 0; }
 int cuEventSynchronize() { return 0; }
 int cuMemHostRegister_v2() { return 0; }
 int cuFuncGetAttribute() { return 0; }
-int cuDeviceGetCount(int* count) { return Answer(count, 1); }
+int cuDeviceGetCount(int* count) { return Answer(count, std::stoi(Setting("cards", "1"))); }
 int cuDeviceGetName(char* name, int size) { return snprintf(name, size, "Emulated card") < 0; }
 int cuDeviceGetPCIBusId(char* id, int size) { return snprintf(id, size, "0000:00:00.0") < 0; }
 int cuDeviceTotalMem_v2(size_t* bytes) { return Answer(bytes, memory_bytes); }
@@ -154,7 +157,7 @@ int cuLaunchKernel(const Function* function, unsigned groups, unsigned, unsigned
   const LaunchPart& part = *static_cast<const LaunchPart*>(arguments[1]);
   ++launches[function->name];
   static FILE* const log = fopen(Setting("log").c_str(), "a");
-  if (log != nullptr) dprintf(fileno(log), "%s\n", function->name.c_str());
+  if (log != nullptr) dprintf(fileno(log), "%s %s\n", opened_index.c_str(), function->name.c_str());
   if (HasFault("crash")) abort();
   while (HasFault("hang")) sleep(1);
   if (HasFault("error") || uint64_t{groups} * threads < part.end - part.first) return kIllegalAddress;

@@ -52,13 +52,6 @@ struct Command {
   alignas(16) char payload[kArgumentBytesMax] = {};
 };
 
-struct CardInfo {
-  char name[128];
-  char bus_id[32];
-  uint64_t memory_bytes;
-  int index;
-};
-
 struct Channel {
   static constexpr uint64_t kCommands = 2048;
   enum State : uint32_t { kStarting, kReady, kFailed };
@@ -67,7 +60,6 @@ struct Channel {
   alignas(64) std::atomic<uint64_t> posted;
   alignas(64) std::atomic<uint64_t> done;
   uint64_t answer;  // Of the last command that has one.
-  CardInfo card;
   char error[512];
   Command commands[kCommands];
   alignas(4096) uint8_t staging[kSegments * kSegmentBytes];

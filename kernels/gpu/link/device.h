@@ -33,7 +33,6 @@ class Device {
 
   // Waits until the other process has opened the card.
   bool Open();
-  const CardInfo& card() const { return channel_.card; }
   const Failure& failure() const { return failure_; }
   bool IsFine() const { return failure_.kind == Failure::kNone; }
   void Fail(Failure::Kind kind, std::string why);

@@ -4,6 +4,7 @@
 
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "gpu/link/channel.h"
 
@@ -12,7 +13,15 @@ namespace quantd::gpu {
 struct DriverOptions {
   std::string library;  // Empty for the installed driver.
   std::string modules;  // The folder of the compiled kernels.
-  int index;            // Of the card, or -1 for the usable one with the most memory.
+  int index;            // Of the card.
+};
+
+struct CardInfo {
+  char name[128];
+  char bus_id[32];
+  uint64_t memory_bytes;
+  int index;
+  bool is_supported;
 };
 
 // After the first error, every call does nothing.
@@ -23,7 +32,9 @@ class Driver {
   // A clause that says why the driver cannot go on; empty until then.
   std::string error;
 
-  virtual CardInfo Open(const DriverOptions& options) = 0;
+  // Loads the driver, but takes nothing from any card.
+  virtual std::vector<CardInfo> List(const std::string& library) = 0;
+  virtual void Open(const DriverOptions& options) = 0;
   // Makes copies from and to this memory faster, if it can.
   virtual void Pin(void* memory, size_t bytes) = 0;
   virtual uint32_t Load(const char* module, const char* kernel) = 0;

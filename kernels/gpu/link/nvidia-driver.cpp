@@ -30,21 +30,30 @@ using Handle = void*;
 
 class NvidiaDriver : public Driver {
  public:
-  CardInfo Open(const DriverOptions& options) override {
-    modules_folder_ = options.modules;
-    library_ = os::OpenLibrary(options.library.empty() ? kLibrary : options.library.c_str());
+  std::vector<CardInfo> List(const std::string& library) override {
+    library_ = os::OpenLibrary(library.empty() ? kLibrary : library.c_str());
     if (library_ == nullptr) error = "NVIDIA's driver is not installed";
     const int started = Try("cuInit", 0u);
-    if (started == kNoDevice) error = "NVIDIA's driver has found no card";
-    Check("cuInit", started);
-    const CardInfo card = Choose(options.index);
+    int count = 0;
+    if (started != kNoDevice) {
+      Check("cuInit", started);
+      Call("cuDeviceGetCount", &count);
+    }
+    if (count == 0 && error.empty()) error = "NVIDIA's driver has found no card";
+    std::vector<CardInfo> cards;
+    for (int index = 0; index < count; ++index) cards.push_back(Describe(index));
+    return cards;
+  }
+
+  void Open(const DriverOptions& options) override {
+    modules_folder_ = options.modules;
+    List(options.library);
     Handle context = nullptr;
-    Call("cuDevicePrimaryCtxSetFlags_v2", card.index, kBlockingSync);
-    Call("cuDevicePrimaryCtxRetain", &context, card.index);
+    Call("cuDevicePrimaryCtxSetFlags_v2", options.index, kBlockingSync);
+    Call("cuDevicePrimaryCtxRetain", &context, options.index);
     Call("cuCtxSetCurrent", context);
     for (uint32_t queue = 1; queue < kQueues; ++queue) Call("cuStreamCreate", &queues_[queue], 0u);
     for (Handle& mark : marks_) Call("cuEventCreate", &mark, kBlockingEventWithoutTiming);
-    return card;
   }
 
   void Pin(void* memory, size_t bytes) override { Try("cuMemHostRegister_v2", memory, bytes, 0u); }
@@ -126,28 +135,16 @@ class NvidiaDriver : public Driver {
     error = std::string(name) + " has failed: " + (text == nullptr ? std::to_string(status) : text);
   }
 
-  CardInfo Choose(int wanted) {
-    int count = 0;
-    Call("cuDeviceGetCount", &count);
-    CardInfo best = {};
-    std::string refusal = wanted < 0 ? "NVIDIA's driver has found no card"
-                                     : "there is no card with the index " + std::to_string(wanted);
-    for (int index = 0; index < count; ++index) {
-      if (wanted >= 0 && index != wanted) continue;
-      CardInfo card = {.name = {}, .bus_id = {}, .memory_bytes = 0, .index = index};
-      int major = 0;
-      Call("cuDeviceGetName", +card.name, int{sizeof card.name}, index);
-      Call("cuDeviceGetPCIBusId", +card.bus_id, int{sizeof card.bus_id}, index);
-      Call("cuDeviceTotalMem_v2", &card.memory_bytes, index);
-      Call("cuDeviceGetAttribute", &major, kComputeCapabilityMajor, index);
-      if (major < kMajorMin) {
-        refusal = std::string(card.name) + " is older than the RTX 30 series";
-      } else if (card.memory_bytes > best.memory_bytes) {
-        best = card;
-      }
-    }
-    if (best.memory_bytes == 0 && error.empty()) error = refusal;
-    return best;
+  CardInfo Describe(int index) {
+    CardInfo card = {};
+    int major = 0;
+    card.index = index;
+    Call("cuDeviceGetName", +card.name, int{sizeof card.name}, index);
+    Call("cuDeviceGetPCIBusId", +card.bus_id, int{sizeof card.bus_id}, index);
+    Call("cuDeviceTotalMem_v2", &card.memory_bytes, index);
+    Call("cuDeviceGetAttribute", &major, kComputeCapabilityMajor, index);
+    card.is_supported = major >= kMajorMin;
+    return card;
   }
 
   // The driver's own function for files knows nothing of UTF-8 on Windows.

@@ -39,7 +39,7 @@ void CarryOut(Driver& driver, Channel& channel, Command& command) {
 
 void Serve(Channel& channel, const DriverOptions& options) {
   const std::unique_ptr<Driver> driver = MakeNvidiaDriver();
-  channel.card = driver->Open(options);
+  driver->Open(options);
   driver->Pin(channel.staging, sizeof channel.staging);
   if (driver->error.empty()) channel.state = Channel::kReady;
   for (uint64_t next = 0; driver->error.empty(); ++next) {

@@ -6,9 +6,10 @@ import { adapterNotices, givenMatrixNotices } from '../../../core/advice/scaling
 import { blockTypes } from '../../../core/gguf/block-types.ts';
 import { forwardOf } from '../../../core/models/families.ts';
 import type { OutputPlan } from '../../../core/plan/outputs.ts';
+import { layerSpeed } from '../../../core/schedule/devices.ts';
 import { LAYER_SHARE } from '../../../core/schedule/homes.ts';
 import { channelsOf } from '../../inputs/describe-source.ts';
-import { isWorking } from '../../shared/offers.ts';
+import { devicesOf, isWorking } from '../../shared/offers.ts';
 import type { Run } from '../open-run.ts';
 
 // From this bit width up, there is little error left to remove.
@@ -44,15 +45,16 @@ export async function adviseMatrix(run: Run, outputs: readonly OutputPlan[]): Pr
   });
   if (gaining.length === 0 || measured === undefined) return;
   try {
-    const work = forwardOf(measured()).layers.reduce(
-      (sum, layer) => sum + layer.multiplications,
-      0,
-    );
+    const { layers } = forwardOf(measured());
+    const work = layers.reduce((sum, layer) => sum + layer.multiplications, 0);
     const others = ports.network()?.peers().filter(isWorking) ?? [];
     // The benchmark needs a file. A full disk only loses the advice; the run still succeeds.
     const own = await ports.multiplicationsPerSecond().catch(() => undefined);
     if (own === undefined) return;
-    const speed = others.reduce((sum, { hello }) => sum + hello.multiplicationsPerSecond, own);
+    // It is not worth starting a card for, so this machine's count only if they have been timed.
+    const machines = [{ ...ports.offer, multiplicationsPerSecond: own }, ...others].map(devicesOf);
+    const pass = { cardShare: ports.findCardShare(layers) };
+    const speed = machines.reduce((sum, devices) => sum + layerSpeed(devices, pass), 0);
     const types = [...new Set(gaining.map(({ name }) => name))];
     report({ type: 'matrix-advice', types, seconds: (TOKENS * work) / (LAYER_SHARE * speed) });
   } catch (error) {

@@ -7,8 +7,9 @@ import type { MeasuredModel } from '../../../core/models/forward/measured-model.
 import { ROW_GROUP_BYTES_MAX } from '../../../core/models/row-groups.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
 import type { RunSpec } from '../../../core/run/run-spec.ts';
+import { countLeases } from '../../../core/schedule/devices.ts';
 import type { SizeScratch } from '../../../ports/index.ts';
-import { countLocalLeases, countRemoteLeases, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
+import { devicesOf, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
 import { notEnoughMemory } from '../../stage/faults.ts';
 import { stageRegisters } from '../../stage/stage-io.ts';
 import {
@@ -92,21 +93,29 @@ function taskBytes({ expected }: RunSpec, leases: number): number {
 export function findOverlappingPeers(spec: RunSpec, ports: RunPorts): Set<PeerId> {
   const { offer, memoryBytesMax, kernels, sizeScratch } = ports;
   const workers = ports.network()?.peers().filter(isWorking) ?? [];
-  const machines = workers.map(({ peer, hello: { threads, ramBytes, ramBytesMax } }) => {
-    return { peer, threads, memoryBytes: ramBytes, memoryBytesMax: ramBytesMax };
+  const machines = workers.map((worker) => {
+    const { threads, ramBytes, ramBytesMax } = worker.hello;
+    return {
+      peer: worker.peer,
+      threads,
+      devices: devicesOf(worker),
+      memoryBytes: ramBytes,
+      memoryBytesMax: ramBytesMax,
+    };
   });
   if (offer.multiplicationsPerSecond > 0)
     machines.push({
       peer: LOCAL_PEER,
       threads: kernels.info.threads,
+      devices: devicesOf(offer),
       memoryBytes: offer.memoryBytes,
       memoryBytesMax,
     });
   const { search, calibration, score } = spec.passes;
   const passes = [search, calibration, score].filter((pass) => pass !== undefined);
-  const fitting = machines.filter(({ threads, ...memory }) => {
+  const fitting = machines.filter(({ peer, threads, devices, ...memory }) => {
     const share = passMemory(memory, true).memoryBytesMax;
-    const leases = Math.max(countLocalLeases(threads), countRemoteLeases(threads));
+    const leases = countLeases(devices, peer === LOCAL_PEER).leasesMax;
     const quantizing = Math.min(memory.memoryBytes, taskBytes(spec, leases));
     const fits = ({ model, chunks }: PassSpec): boolean =>
       stageMemory(model, { from: 0, to: model.layers.length, chunks, threads }, sizeScratch) <=
@@ -132,7 +141,10 @@ export function canRefineInBackground(
     sizeScratch,
   );
   const calibrating = mostUbatchBytes(sizes, model.positions);
-  const refining = Math.min(offer.memoryBytes, taskBytes(spec, countLocalLeases(threads)));
+  const refining = Math.min(
+    offer.memoryBytes,
+    taskBytes(spec, countLeases(devicesOf(offer), true).leasesMax),
+  );
   // The total of the groups so far is in memory, and so are the finished Gram matrices of the earlier window.
   return calibrating + refining + 2 * sizes.sumsBytesLargest <= memoryBytesMax;
 }

@@ -12,7 +12,8 @@ import {
   forwardedBytes,
 } from '../../../core/run/describe-strategy.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
-import { isWorking, LOCAL_PEER } from '../../shared/offers.ts';
+import { layerSpeed } from '../../../core/schedule/devices.ts';
+import { devicesOf, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
 import type { StrategyInputs } from '../run-ports.ts';
 
 type ShareInputs = Pick<StrategyInputs, 'spec' | 'ports'> & { readonly strategy: Strategy };
@@ -52,11 +53,12 @@ function describeWorkers(
   const spread = request.isSpread
     ? spreadOutputs(request, { peers: [] }, RESERVE_BYTES)
     : undefined;
+  const pass = request.measuring ?? request.scoring ?? {};
   return (ports.network()?.peers() ?? []).flatMap((worker) => {
     const { peer, hello } = worker;
     const home = describeHome(spec, strategy, peer);
     if (!isWorking(worker) && home.diskBytes === 0) return [];
-    const slowness = ports.offer.multiplicationsPerSecond / hello.multiplicationsPerSecond;
+    const slowness = layerSpeed(devicesOf(ports.offer), pass) / layerSpeed(devicesOf(worker), pass);
     return {
       ...home,
       name: hello.name,

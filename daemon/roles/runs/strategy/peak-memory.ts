@@ -10,6 +10,7 @@ import type { PassSpec } from '../../../core/run/passes.ts';
 import { longestPass, type RunSpec } from '../../../core/run/run-spec.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
 import { GRAM_CACHE_BYTES } from '../../shared/gram-cache.ts';
+import { localOffer } from '../../shared/offers.ts';
 import { LEASES_AT_A_TIME, leastUbatchBytes, planUbatches } from '../../stage/ubatch-plan.ts';
 import { residentPart, sizeStage } from '../imatrix/memory-use.ts';
 import type { RunPorts } from '../run-ports.ts';
@@ -30,7 +31,7 @@ const FINISHED_SUMS = 2;
 
 export function estimatePeakMemory(run: MemoryInputs, { tasks }: Plan): number {
   const { spec, strategy, ports } = run;
-  const { leasesMax, memoryBytes } = ports.offer;
+  const { leasesMax, memoryBytes } = localOffer(ports.offer, { tasks });
   const { calibration, search, score } = spec.passes;
   const largestTask = tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 0);
   const gramCache = spec.calibration?.moments ? GRAM_CACHE_BYTES : 0;

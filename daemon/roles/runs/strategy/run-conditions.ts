@@ -104,6 +104,7 @@ function describeMachines(
   const { offer, memoryBytesMax, totalMemoryBytes, kernels, guestAccess } = ports;
   const network = ports.network();
   const workers = network?.peers().filter(isWorking) ?? [];
+  homes.expectLayers((spec.passes.calibration ?? spec.passes.score)?.model.layers);
   const guests = guestAccess?.guestNetwork?.network.peers() ?? [];
   const isCluster = network !== undefined && (expectsWorkers || workers.length + guests.length > 0);
   return {

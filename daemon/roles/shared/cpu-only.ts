@@ -1,0 +1,24 @@
+/** Keeps work away from the graphics cards, because its result has to vouch for that of another machine. */
+
+import type { ForwardKernels, ForwardOptions, Kernels } from '../../ports/index.ts';
+import type { Offer } from './offers.ts';
+
+interface ComputingPorts {
+  readonly offer: Offer;
+  readonly kernels: Kernels;
+  readonly openForward: (options?: ForwardOptions) => ForwardKernels;
+}
+
+export function quantizingOnCpu<Own extends Kernels>(kernels: Own): Own {
+  const quantize: Kernels['quantize'] = (job) => kernels.quantize({ ...job, mayUseGpu: false });
+  return { ...kernels, quantize };
+}
+
+export function onCpuOnly<Ports extends ComputingPorts>(ports: Ports): Ports {
+  return {
+    ...ports,
+    offer: { ...ports.offer, cards: undefined },
+    kernels: quantizingOnCpu(ports.kernels),
+    openForward: (options) => ports.openForward({ ...options, mayUseGpu: false }),
+  };
+}
