@@ -4,7 +4,7 @@
  */
 
 import { expect, test } from 'vitest';
-import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
+import { outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import type { MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
 import { type CollectParts, collectOutput } from '../../daemon/roles/outputs/collect-outputs.ts';
@@ -27,7 +27,7 @@ whole.set(header);
 const planned = Array.from({ length: RUNS }, (_, run) => {
   const offset = header.length + run * (RUN_BYTES + 28);
   whole.fill(1 + run, offset, offset + RUN_BYTES);
-  return { offset, bytes: RUN_BYTES, unit: hex(sha256(Uint8Array.of(run))) as UnitId };
+  return { offset, bytes: RUN_BYTES, unit: sha256(Uint8Array.of(run)).toHex() as UnitId };
 });
 const id = outputId(sha256, header, fileBytes, planned);
 const extents = outputExtents(planned);

@@ -5,7 +5,7 @@
  */
 
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
-import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
+import { outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import type { MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
 import { sha256 } from './sha256.ts';
@@ -38,7 +38,7 @@ export function outputWith(file: string, args: string, { kind = 'a', order = nam
   expected.set(header);
   const extents = tensors.flatMap(({ name, offset: start }) =>
     Array.from({ length: ROWS }, (_, row) => {
-      const unit = hex(sha256(new TextEncoder().encode(`${kind} ${name} ${row}`))) as UnitId;
+      const unit = sha256(new TextEncoder().encode(`${kind} ${name} ${row}`)).toHex() as UnitId;
       const offset = start + row * ROW_BYTES;
       expected.fill(Number.parseInt(unit.slice(0, 2), 16), offset, offset + ROW_BYTES);
       return { unit, offset, bytes: ROW_BYTES };

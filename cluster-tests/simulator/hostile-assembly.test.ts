@@ -6,7 +6,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { CallHandlers } from '../../daemon/adapters/network/call-handlers.ts';
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
-import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
+import { outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { journalHead } from '../../daemon/core/plan/extent-journal.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
@@ -40,7 +40,7 @@ const offer = { threads: 1, ramBytes: 1000, diskBytes: 2000, bytesPerSecond: 1 }
 function outputOf(fileBytes: number, places: readonly [number, number][]): MappedOutput {
   const header = new Uint8Array(10).fill(7);
   const extents = places.map(([offset, bytes], index) => {
-    return { offset, bytes, unit: hex(sha256(Uint8Array.of(index))) as UnitId };
+    return { offset, bytes, unit: sha256(Uint8Array.of(index)).toHex() as UnitId };
   });
   const id = outputId(sha256, header, fileBytes, extents);
   return { file: 'model.gguf', layout: { header, fileBytes }, extents: outputExtents(extents), id };

@@ -1,7 +1,6 @@
 /** Any message: generators of everything that peers may say, from the tables of peer.proto. */
 
 import * as fc from 'fast-check';
-import { hex } from '../../proto/encoding/bytes.ts';
 import { type FieldTable, tableOf } from '../../proto/peer/peer-codec.ts';
 import type { BlobName, Lease, PeerMessage } from '../../proto/peer/peer-messages.ts';
 
@@ -26,7 +25,7 @@ function anyValue({ type, of = '', min = 0, max = 0, like }: FieldTable): fc.Arb
   if (type === 'message') return anyOf(of);
   if (type === 'string') return fc.string({ minLength: min, maxLength: 16, unit: 'grapheme' });
   if (type === 'bytes') return bytes();
-  if (type === 'hex') return bytes().map(hex);
+  if (type === 'hex') return bytes().map((bytes) => bytes.toHex());
   if (type === 'digests') return fc.array(anyDigest, { maxLength: 12 });
   if (type === 'bool') return fc.boolean();
   if (type === 'double') return fc.double({ min: 0, max: 1e14, noNaN: true });

@@ -1,6 +1,6 @@
 /** Writes and checks the cluster owner's answer of proto/peer/package-request.ts. */
 
-import { hex, joinBytes } from '../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { FaultError } from '../../proto/fault.ts';
 import {
   type PackageHeader,
@@ -23,7 +23,7 @@ const NEWLINE = 0x0a;
 const REFUSAL_CHARACTERS_MAX = 200;
 
 export function signPackage({ version, bytes }: VersionedPackage, owner: Identity): Uint8Array {
-  const signature = hex(owner.sign(signedPackage(version, hex(cryptography.sha256(bytes)))));
+  const signature = owner.sign(signedPackage(version, cryptography.sha256(bytes).toHex())).toHex();
   return joinBytes([encodeHeader({ version, signature }), bytes]);
 }
 
@@ -41,7 +41,7 @@ export function openPackage(answer: Uint8Array, owner: PeerId): VersionedPackage
   }
   const { version, signature } = header;
   const bytes = answer.subarray(end);
-  const signed = signedPackage(version, hex(cryptography.sha256(bytes)));
+  const signed = signedPackage(version, cryptography.sha256(bytes).toHex());
   if (
     cryptography.verify(
       publicKeyOf(owner) ?? new Uint8Array(),

@@ -16,13 +16,3 @@ export function joinNumbers(parts: readonly Int32Array[]): Int32Array {
   const bytes = parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.byteLength));
   return new Int32Array(joinBytes(bytes).buffer);
 }
-
-/** Lower-case hexadecimal, two digits a byte. */
-export function hex(bytes: Uint8Array): string {
-  return bytes.toHex();
-}
-
-/** Base64 in its usual alphabet, with padding. */
-export function base64(bytes: Uint8Array): string {
-  return bytes.toBase64();
-}

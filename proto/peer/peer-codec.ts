@@ -9,7 +9,7 @@
 
 import protobuf from 'protobufjs/minimal.js';
 import { tables as made } from '../../build/proto/peer.js';
-import { hex, joinBytes } from '../encoding/bytes.ts';
+import { joinBytes } from '../encoding/bytes.ts';
 import { FaultError, reasonOf } from '../fault.ts';
 import { peerFaults } from './peer-faults.ts';
 import {
@@ -376,5 +376,5 @@ function checkBytes(
   if (value.length < min || value.length > max) {
     throw outOfLimits(path, `${value.length} bytes, but ${min} to ${max} are allowed`);
   }
-  return type === 'hex' ? hex(value) : value;
+  return type === 'hex' ? value.toHex() : value;
 }

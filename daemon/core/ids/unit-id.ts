@@ -7,12 +7,9 @@
  * restarted run finds its finished units by id. Everything the result depends on must be in it.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunId } from '../../../proto/peer/peer-messages.ts';
 
 // The encoding of ids and digests.
-export { hex };
-
 /** The numerical contract that every kernel of this version follows; part of each id. */
 export const CONTRACT = 'det-1';
 
@@ -54,7 +51,7 @@ function writeNumber(bytes: Buffer, number: number, at: number): void {
 
 /** The id of a unit of `kind` with these parameters and inputs, under the current contract. */
 export function unitId(sha256: Sha256, kind: string, fields: readonly Field[]): UnitId {
-  return hex(digestFields(sha256, [CONTRACT, kind, ...fields])) as UnitId;
+  return digestFields(sha256, [CONTRACT, kind, ...fields]).toHex() as UnitId;
 }
 
 // Sixteen bytes are enough to distinguish all runs of a cluster.
@@ -62,7 +59,7 @@ const RUN_ID_DIGITS = 32;
 
 /** The cluster-wide id of a run, stable across restarts. */
 export function runId(sha256: Sha256, fields: readonly Field[]): RunId {
-  return hex(digestFields(sha256, fields)).slice(0, RUN_ID_DIGITS);
+  return digestFields(sha256, fields).toHex().slice(0, RUN_ID_DIGITS);
 }
 
 /** Digest of the header, of the file's length and of every unit id: equal ids mean equal bytes. */

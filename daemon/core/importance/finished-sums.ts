@@ -4,7 +4,7 @@
  *   the sums without Gram matrices, then the SHA-256 of each finished one; zeros if no token has reached it
  */
 
-import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -39,7 +39,7 @@ export function readGramEntries(statistics: readonly Statistic[], bytes: Uint8Ar
   let end = gramOffset(statistics);
   const readDigest = (): string | null => {
     end += DIGEST_BYTES;
-    const digest = hex(bytes.subarray(end - DIGEST_BYTES, end));
+    const digest = bytes.subarray(end - DIGEST_BYTES, end).toHex();
     return digest === NO_DIGEST ? null : digest;
   };
   return statistics.flatMap((statistic) => {

@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
-import { hex } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
 import { writeFixed } from './fixed-point.ts';
 import {
@@ -156,10 +155,12 @@ test('the digest depends on the layer, the groups and the bytes', () => {
     { layer: 1, groups: groupSet([0, 1]), bytes: 'a' },
     { layer: 0, groups: groupSet([0, 2]), bytes: 'a' },
     { layer: 0, groups: groupSet([0, 1]), bytes: 'b' },
-  ].map(({ bytes, ...of }) => hex(sumsDigest(sha256, of, sha256(new TextEncoder().encode(bytes)))));
+  ].map(({ bytes, ...of }) =>
+    sumsDigest(sha256, of, sha256(new TextEncoder().encode(bytes))).toHex(),
+  );
   expect(new Set(digests).size).toBe(4);
   const again = { layer: 0, groups: groupSet([1, 0, 1]) };
-  expect(hex(sumsDigest(sha256, again, sha256(new TextEncoder().encode('a'))))).toBe(digests[0]);
+  expect(sumsDigest(sha256, again, sha256(new TextEncoder().encode('a'))).toHex()).toBe(digests[0]);
 });
 
 function merge(one: LayerSums, other: LayerSums): LayerSums {

@@ -12,7 +12,7 @@ import { isDenseFile, isSourceDtype, sourceDtypes } from '../checkpoint/checkpoi
 import { HEADER_LENGTH_BYTES } from '../checkpoint/safetensors.ts';
 import { INPUT_FILE, PROMPTS_FILE } from '../checkpoint/sentence-settings.ts';
 import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
-import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { countElements, type MergedTensor } from './merged-tensor.ts';
 
 /** Raise it when the same adapter and base give other bytes. A lockfile names the version of its release. */
@@ -94,7 +94,7 @@ export interface MergeInputs {
 export function mergedDigest(sha256: Sha256, version: number, inputs: MergeInputs): string {
   const { base, baseConfig, adapter, adapterConfig } = inputs;
   const fields = ['merged', version, base, baseConfig, adapter, adapterConfig];
-  return hex(digestFields(sha256, fields));
+  return digestFields(sha256, fields).toHex();
 }
 
 /** The same for every file of the base, from the digests in a lockfile. */

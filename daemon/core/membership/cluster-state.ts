@@ -11,7 +11,6 @@ import {
   clusterFile,
 } from '../../../proto/formats/cluster-file.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../ids/unit-id.ts';
 import { recordFaults } from './faults.ts';
 import type { Invite } from './ledger.ts';
 import { publicKeyOf } from './peer-id.ts';
@@ -37,11 +36,11 @@ export function stateToFile(state: ClusterState): ClusterFile {
   return {
     version: CLUSTER_FILE_VERSION,
     cluster: state.cluster,
-    networkKeys: state.networkKeys.map(({ epoch, key }) => ({ epoch, key: hex(key) })),
-    records: state.records.map(hex),
+    networkKeys: state.networkKeys.map(({ epoch, key }) => ({ epoch, key: key.toHex() })),
+    records: state.records.map((bytes) => bytes.toHex()),
     invites: state.invites.map((invite) => ({
       ...invite,
-      verifier: hex(invite.verifier),
+      verifier: invite.verifier.toHex(),
       spentBy: [...invite.spentBy],
     })),
     addresses: Object.fromEntries(

@@ -9,7 +9,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../ids/unit-id.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';
 import type { NetworkKey } from './cluster-state.ts';
 import { joinFaults } from './faults.ts';
@@ -74,7 +73,7 @@ export function encodeJoinRequest(request: JoinRequest): Uint8Array {
 export function decodeJoinRequest(bytes: Uint8Array): JoinRequest {
   const reader = new ByteReader(bytes, badMessage);
   if (reader.u8() !== VERSION) throw reader.fail('it has a different version');
-  const invite = hex(reader.fixed(INVITE_ID_BYTES));
+  const invite = reader.fixed(INVITE_ID_BYTES).toHex();
   const nonce = reader.fixed(NONCE_BYTES);
   const proof = reader.fixed(PROOF_BYTES);
   const name = cleanName(reader.text(NAME_BYTES_MAX));

@@ -11,7 +11,6 @@ import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
-import { hex } from '../ids/unit-id.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';
 import { recordFaults } from './faults.ts';
 import { cleanName, NAME_BYTES_MAX } from './names.ts';
@@ -104,7 +103,7 @@ function decodeRecord(reader: ByteReader): MemberRecord {
   const sequence = reader.u64();
   if (kind === undefined) throw reader.fail('its kind is unknown');
   if (kind === 'revoke-invite') {
-    const invite = hex(reader.fixed(INVITE_ID_BYTES));
+    const invite = reader.fixed(INVITE_ID_BYTES).toHex();
     reader.end();
     return { kind, cluster, sequence, invite };
   }
@@ -114,7 +113,7 @@ function decodeRecord(reader: ByteReader): MemberRecord {
     return { kind, cluster, sequence, peer };
   }
   const role = readRole(reader);
-  const invite = hex(reader.fixed(INVITE_ID_BYTES));
+  const invite = reader.fixed(INVITE_ID_BYTES).toHex();
   const name = reader.text(NAME_BYTES_MAX);
   if (name !== cleanName(name)) throw reader.fail('its name is not printable');
   reader.end();

@@ -8,7 +8,6 @@
  */
 
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../ids/unit-id.ts';
 
 import { type AdmitRecord, type MemberRecord, openRecord, type Verify } from './records.ts';
 
@@ -35,7 +34,7 @@ export class Roster {
    * @throws FaultError `badRecord` if the cluster owner has not signed it
    */
   merge(bytes: Uint8Array): boolean {
-    const key = hex(bytes);
+    const key = bytes.toHex();
     if (this.#seen.has(key)) return false;
     const record = openRecord(bytes, this.cluster, this.#verify);
     this.#seen.add(key);

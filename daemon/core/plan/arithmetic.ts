@@ -9,7 +9,7 @@
 
 import type { Digests } from '../../../proto/self-tests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
-import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
 import { ropeAnglesOf } from '../models/forward/rope-angles.ts';
 import type { Forward, Layer } from '../models/forward.ts';
@@ -39,7 +39,7 @@ export function arithmeticOf(
     });
   });
   const fields = ['arithmetic', digestOver(sha256, used), steps, ...ropeAngles];
-  return hex(digestFields(sha256, fields)).slice(0, DIGITS);
+  return digestFields(sha256, fields).toHex().slice(0, DIGITS);
 }
 
 /** The fields of a layer that decide what it computes, without those for planning. */

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Assemble } from '../../../proto/peer/peer-messages.ts';
-import { hex, outputId, type UnitId } from '../ids/unit-id.ts';
+import { outputId, type UnitId } from '../ids/unit-id.ts';
 import { assemblyMap, BadAssembly, type MappedOutput, readAssemblyMap } from './assembly-map.ts';
 import { outputExtents } from './extent-list.ts';
 
@@ -24,7 +24,7 @@ const anyOutput = fc
     const placed = extents.map(({ gap, bytes, seed }) => {
       const offset = end + gap;
       end = offset + bytes;
-      return { offset, bytes, unit: hex(sha256(Uint8Array.of(seed, seed >> 8))) as UnitId };
+      return { offset, bytes, unit: sha256(Uint8Array.of(seed, seed >> 8)).toHex() as UnitId };
     });
     const fileBytes = end + tail;
     const id = outputId(sha256, header, fileBytes, placed);
@@ -86,7 +86,7 @@ test('an altered assembly map or message is refused', async () => {
 
 test('extents must be in order and inside the file', () => {
   const header = new Uint8Array(10);
-  const unit = hex(sha256(header)) as UnitId;
+  const unit = sha256(header).toHex() as UnitId;
   const bad: [number, number][][] = [
     [[9, 5]],
     [[10, 0]],

@@ -12,7 +12,7 @@
 
 import type { Assemble } from '../../../proto/peer/peer-messages.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
-import { hex, outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
+import { outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
 import { type OutputExtents, outputExtents } from './extent-list.ts';
 import type { OutputExtent } from './plan.ts';
 
@@ -75,11 +75,11 @@ export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha2
     demand(offset >= end && length >= 1, `extent ${index} overlaps the preceding data`);
     demand(length <= fileBytes - offset, `extent ${index} extends past the end of the file`);
     end = offset + length;
-    const unit = hex(bytes.subarray(at + 16, at + RUN_BYTES)) as UnitId;
+    const unit = bytes.subarray(at + 16, at + RUN_BYTES).toHex() as UnitId;
     return { unit, offset, bytes: length };
   });
   const id = outputId(sha256, header, fileBytes, extents);
-  demand(hex(id) === hex(claim.id), 'the id of another output');
+  demand(id.toHex() === claim.id.toHex(), 'the id of another output');
   const { file } = claim.output;
   const mapped = { file, layout: { header, fileBytes }, extents: outputExtents(extents), id };
   return { ...mapped, ...(arithmetic && { arithmetic }), ...(draft && { draft }) };

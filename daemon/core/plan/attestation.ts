@@ -7,7 +7,7 @@
  */
 
 import type { MadeUnit, PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../ids/unit-id.ts';
+import type { Sha256 } from '../ids/unit-id.ts';
 
 // Domain separation: no other signature can be mistaken for one of these.
 const DOMAIN = 'quantd attestation 1\n';
@@ -20,7 +20,7 @@ export interface Attestation {
 
 /** The domain, then a line for each unit: id and SHA-256 of its bytes, in lower-case hex. */
 export function attestedBytes(made: readonly MadeUnit[]): Uint8Array {
-  const lines = made.map(({ unit, digest }) => `${unit} ${hex(digest)}\n`);
+  const lines = made.map(({ unit, digest }) => `${unit} ${digest.toHex()}\n`);
   return new TextEncoder().encode(`${DOMAIN}${lines.join('')}`);
 }
 
@@ -32,6 +32,6 @@ export function signedSums(
 ): MadeUnit[] {
   return digests.map((digest, at) => {
     const name = `sums of run ${run}, chunks ${chunks}, layer ${collect[at]}`;
-    return { unit: hex(sha256(new TextEncoder().encode(name))), digest };
+    return { unit: sha256(new TextEncoder().encode(name)).toHex(), digest };
   });
 }

@@ -10,7 +10,7 @@
 
 import { assert } from '../../util/assert.ts';
 import { rowBytes } from '../gguf/block-types.ts';
-import { hex, outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
+import { outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { cutRowGroups, tensorRows } from '../models/row-groups.ts';
 import { outputExtents } from './extent-list.ts';
@@ -28,7 +28,7 @@ export function draftExtents<Extent extends Span>(
   seed: Uint8Array,
   spans: readonly Extent[],
 ): (Extent & { readonly unit: UnitId })[] {
-  const prefix = hex(seed).slice(0, -INDEX_DIGITS);
+  const prefix = seed.toHex().slice(0, -INDEX_DIGITS);
   return spans.map((span, index) => {
     const unit = `${prefix}${index.toString(16).padStart(INDEX_DIGITS, '0')}` as UnitId;
     return { ...span, unit };

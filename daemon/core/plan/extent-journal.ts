@@ -23,7 +23,7 @@
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
-import { hex, type Sha256 } from '../ids/unit-id.ts';
+import type { Sha256 } from '../ids/unit-id.ts';
 import { type OutputExtentIndex, outputExtentIndex } from './extent-list.ts';
 
 const MAGIC = new TextEncoder().encode('QDRUNS3\n');
@@ -138,7 +138,7 @@ export function readExtentJournal(
   continued?: string,
 ): ExtentJournal | undefined {
   const found = journalOutput(sha256, bytes);
-  if (found === undefined || hex(found) !== hex(id)) return undefined;
+  if (found === undefined || found.toHex() !== id.toHex()) return undefined;
   if (new DataView(bytes.buffer, bytes.byteOffset).getUint32(40, true) !== extentCount)
     return undefined;
   const { download, arithmetic: named, ...journal } = readRecords(sha256, bytes, extentCount);
@@ -160,13 +160,13 @@ function readRecords(sha256: Sha256, bytes: Uint8Array, extentCount: number) {
     const index = new DataView(record.buffer, record.byteOffset).getUint32(0, true);
     const digest = record.slice(4, 36);
     const extent = outputExtentIndex(index, extentCount);
-    if (index === ARITHMETIC_INDEX && at === HEAD_BYTES) arithmetic = hex(digest);
+    if (index === ARITHMETIC_INDEX && at === HEAD_BYTES) arithmetic = digest.toHex();
     else if (index === DOWNLOAD_INDEX) download = digest;
     else if (extent === undefined) break;
     else if (isZero(digest)) extents.delete(extent);
     else extents.set(extent, digest);
   }
-  const unverified = download === undefined || isZero(download) ? undefined : hex(download);
+  const unverified = download === undefined || isZero(download) ? undefined : download.toHex();
   return { extents, arithmetic, download: unverified, wholeBytes: at };
 }
 

@@ -6,7 +6,6 @@
 
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import type { KeptExtents } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../ids/unit-id.ts';
 import type { TaskExtentIndex } from './extent-list.ts';
 import type { LayerPiece } from './layer-source.ts';
 import type { Plan, PlannedOutput } from './plan.ts';
@@ -26,7 +25,7 @@ interface ExtentPart<Extent> {
 
 /** The name of an output among machines. One with a draft has the name that its blocks got when they were made. */
 export function shortId({ id, draft }: Pick<PlannedOutput, 'id' | 'draft'>): string {
-  return hex((draft ?? id).subarray(0, 16));
+  return (draft ?? id).subarray(0, 16).toHex();
 }
 
 /** The places of a lease's extents in the outputs. Further ones than a lease can name are sent from the file. */

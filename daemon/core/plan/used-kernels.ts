@@ -9,7 +9,7 @@
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
-import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
 
 /** The digests of `names`, sorted by name; types that are only copied have none. */
@@ -29,12 +29,12 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
 
 /** Identifies the kernels that make blocks of these types, since ids do not depend on them. */
 export function blocksArithmetic(sha256: Sha256, all: Digests, types: Iterable<string>): string {
-  return hex(digestOver(sha256, digestsOf(all, types)));
+  return digestOver(sha256, digestsOf(all, types)).toHex();
 }
 
 /** One digest for all kernels of a program, in hex. */
 export function programDigest(sha256: Sha256, { types, operations }: SelfTests): string {
-  return hex(sha256(joinBytes([digestOver(sha256, types), digestOver(sha256, operations)])));
+  return sha256(joinBytes([digestOver(sha256, types), digestOver(sha256, operations)])).toHex();
 }
 
 /**

@@ -14,7 +14,7 @@ import {
   type RecipeFileOutput,
 } from '../../../proto/formats/recipe-file.ts';
 import { canonicalJson } from '../ids/canonical.ts';
-import { hex, type Sha256 } from '../ids/unit-id.ts';
+import type { Sha256 } from '../ids/unit-id.ts';
 import { lowerCase } from './overrides.ts';
 import {
   calibrationFields,
@@ -44,7 +44,7 @@ export function canonicalRecipe(recipe: Recipe): string {
 
 /** SHA-256 of the canonical form in UTF-8, in lower-case hex. */
 export function recipeDigest(recipe: Recipe, sha256: Sha256): string {
-  return hex(sha256(encoder.encode(canonicalRecipe(recipe))));
+  return sha256(encoder.encode(canonicalRecipe(recipe))).toHex();
 }
 
 function plainOutput(output: RecipeOutput): RecipeFileOutput {

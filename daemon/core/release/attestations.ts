@@ -7,9 +7,7 @@
  * bytes depend on, so anyone who recomputes the unit can check what the machine signed.
  */
 
-import { base64 } from '../../../proto/encoding/bytes.ts';
 import { type AttestationLine, attestationLine } from '../../../proto/formats/lockfile.ts';
-import { hex } from '../ids/unit-id.ts';
 import type { Attestation } from '../plan/attestation.ts';
 
 export const ATTESTATIONS_FILE = 'attestations.ndjson';
@@ -17,8 +15,8 @@ export const ATTESTATIONS_FILE = 'attestations.ndjson';
 export function encodeAttestation({ peer, made, signature }: Attestation): string {
   const line: AttestationLine = {
     peer,
-    units: made.map(({ unit, digest }) => [unit, hex(digest)]),
-    signature: base64(signature),
+    units: made.map(({ unit, digest }) => [unit, digest.toHex()]),
+    signature: signature.toBase64(),
   };
   return `${JSON.stringify(line)}\n`;
 }

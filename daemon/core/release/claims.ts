@@ -9,7 +9,7 @@
  */
 
 import type { Build } from '../../../proto/build.ts';
-import { base64, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type Claim, claimEnvelope, claimStatement } from '../../../proto/formats/claim.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
@@ -52,9 +52,11 @@ export function statementOf(lock: Omit<PureLock, 'files'>, { version, commit }: 
 export function signClaim(statement: string, key: SigningKey): string {
   const payload = new TextEncoder().encode(statement);
   const claim: Claim = {
-    payload: base64(payload),
+    payload: payload.toBase64(),
     payloadType: PAYLOAD_TYPE,
-    signatures: [{ keyid: peerIdOf(key.publicKey), sig: base64(key.sign(signedBytes(payload))) }],
+    signatures: [
+      { keyid: peerIdOf(key.publicKey), sig: key.sign(signedBytes(payload)).toBase64() },
+    ],
   };
   return `${JSON.stringify(claim)}\n`;
 }

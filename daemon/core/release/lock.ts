@@ -21,7 +21,7 @@ import type {
 } from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
-import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { CONTRACT, digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { SCALED } from '../importance/channel-scales.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
 import { MERGE_VERSION } from '../lora/merged-files.ts';
@@ -81,7 +81,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
     ...(base && { base }),
     ...(tokenizer.length === 0
       ? {}
-      : { tokenizer: hex(digestFields(facts.sha256, ['tokenizer', ...fields])) }),
+      : { tokenizer: digestFields(facts.sha256, ['tokenizer', ...fields]).toHex() }),
     options: facts.options,
     calibration,
     imatrix,
@@ -107,7 +107,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     ...(hasImprovedOutputs(facts.options) ? [SCALED] : []),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
-  const over = (digests: Digests): string => hex(digestOver(sha256, digests));
+  const over = (digests: Digests): string => digestOver(sha256, digests).toHex();
   return {
     rules: RULES,
     quantizers: over(types),

@@ -7,7 +7,6 @@
  * user.
  */
 
-import { base64 } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, lockSignature, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
 import { PUBLIC_KEY_BYTES, peerIdOf } from '../membership/peer-id.ts';
@@ -82,7 +81,7 @@ function fieldBytes(text: string, bytes: number, what: string): Uint8Array {
  */
 export function decodeBase64(text: string, bytes: number | undefined): Uint8Array | undefined {
   const decoded = new Uint8Array(Buffer.from(text, 'base64'));
-  const isWhole = decoded.length === (bytes ?? decoded.length) && base64(decoded) === text;
+  const isWhole = decoded.length === (bytes ?? decoded.length) && decoded.toBase64() === text;
   return isWhole ? decoded : undefined;
 }
 

@@ -14,7 +14,7 @@ import type {
   SourceOrigin,
 } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
-import { hex, runId, type Sha256 } from '../ids/unit-id.ts';
+import { runId, type Sha256 } from '../ids/unit-id.ts';
 import { parseStrictly } from '../release/read-lock.ts';
 
 /** @param request with the content of its recipe, not a file */
@@ -89,12 +89,12 @@ export function hashResult(
   { delivery, deliveryBytes }: Pick<AssignResult, 'delivery' | 'deliveryBytes'>,
   sha256: Sha256,
 ): string {
-  return hex(sha256(encodeJson([delivery, deliveryBytes])));
+  return sha256(encodeJson([delivery, deliveryBytes])).toHex();
 }
 
 /** A result as one unit, so that it is signed and compared like any other. */
 export function signedDelivery(run: RunId, digest: string, sha256: Sha256): MadeUnit[] {
-  const unit = hex(sha256(new TextEncoder().encode(`delivery of run ${run}`)));
+  const unit = sha256(new TextEncoder().encode(`delivery of run ${run}`)).toHex();
   return [{ unit, digest: Uint8Array.fromHex(digest) }];
 }
 

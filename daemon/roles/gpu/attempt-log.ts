@@ -2,7 +2,7 @@
 
 import type { UndoEntry } from '../../../proto/formats/undo-log.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { RemoteOutput, UndoLog } from '../../ports/undo-log.ts';
 import type { Card } from './cards.ts';
 import type { CommandLog } from './command-log.ts';
@@ -66,7 +66,7 @@ export class AttemptLog implements UndoLog {
   }
 
   noteFile(directory: string, file: string, content?: Uint8Array): Promise<void> {
-    const digest = content && { sha256: hex(this.#parts.sha256(content)) };
+    const digest = content && { sha256: this.#parts.sha256(content).toHex() };
     return this.note({ kind: 'file', directory, file, ...digest });
   }
 

@@ -1,6 +1,5 @@
 /** Wraps the ports that store results, so that each result is in the undo log before it is on the disk. */
 
-import { hex } from '../../core/ids/unit-id.ts';
 import type {
   DurableFolders,
   FinishedFiles,
@@ -21,7 +20,7 @@ export interface StoringPorts extends UndoPorts {
 const JOURNAL_START_BYTES = 48;
 
 export function journalStart(journal: Uint8Array): string {
-  return hex(journal.subarray(0, JOURNAL_START_BYTES));
+  return journal.subarray(0, JOURNAL_START_BYTES).toHex();
 }
 
 export function withUndoLog<Ports extends StoringPorts>(ports: Ports, log: AttemptLog): Ports {

@@ -2,7 +2,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { UndoEntry, UndoEntryOf } from '../../../proto/formats/undo-log.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { DurableFolders, OutputDirectory } from '../../ports/index.ts';
 import { PlacementRecord } from '../outputs/placement-record.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -148,5 +147,5 @@ async function discardFile(
   const folder = ports.openFolder(directory);
   const there = await folder.read(file);
   if (there === undefined) return;
-  if (sha256 === undefined || sha256 === hex(ports.sha256(there))) await folder.remove(file);
+  if (sha256 === undefined || sha256 === ports.sha256(there).toHex()) await folder.remove(file);
 }

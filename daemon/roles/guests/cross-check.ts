@@ -10,7 +10,6 @@
  * docs/trust.md.
  */
 
-import { base64, hex } from '../../../proto/encoding/bytes.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type {
   Ask,
@@ -404,8 +403,8 @@ function isWhole(
 
 /** Whether the units that both have are the same. */
 function agree(made: readonly MadeUnit[], other: readonly MadeUnit[]): boolean {
-  const digests = new Map(other.map(({ unit, digest }) => [unit, hex(digest)]));
-  return made.every(({ unit, digest }) => (digests.get(unit) ?? hex(digest)) === hex(digest));
+  const digests = new Map(other.map(({ unit, digest }) => [unit, digest.toHex()]));
+  return made.every(({ unit, digest }) => (digests.get(unit) ?? digest.toHex()) === digest.toHex());
 }
 
 function comparisonOf(
@@ -423,11 +422,11 @@ function lineOf({
   signature,
   session,
 }: Attestation & Partial<GuestAttestation>): Signed {
-  const units = made.map(({ unit, digest }): [string, string] => [unit, hex(digest)]);
+  const units = made.map(({ unit, digest }): [string, string] => [unit, digest.toHex()]);
   return {
     peer,
     units,
-    signature: base64(signature),
+    signature: signature.toBase64(),
     invite: session?.owner,
     credit: session?.credit,
   };

@@ -7,7 +7,6 @@
  * results, even from a local copy. Read next: cross-check.ts.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import { comparison } from '../../../proto/formats/comparison.ts';
 import type { Ask, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
@@ -224,6 +223,6 @@ export class Offloading {
   }
 
   #digest(text: string): string {
-    return hex(this.ports.sha256(new TextEncoder().encode(text)));
+    return this.ports.sha256(new TextEncoder().encode(text)).toHex();
   }
 }

@@ -34,7 +34,7 @@ import {
   type Vocabulary,
   vocabularyOf,
 } from '../../core/calibration/vocabulary.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { DEFAULT_DATASET } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
 import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports/index.ts';
@@ -156,7 +156,7 @@ export function reportCalibration(
   for (const notice of notices) report(noticeEvent(notice));
   const { chunkTokens, chunks } = calibration;
   const tokens = chunks.length * chunkTokens;
-  const sha256 = hex(calibration.digest);
+  const sha256 = calibration.digest.toHex();
   report({ type: 'calibration', files, chunks: chunks.length, tokens, chunkTokens, sha256 });
   return chunks.length;
 }
@@ -243,7 +243,7 @@ class Reading {
         ids,
         chat,
         bytes: reader.bytes,
-        sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
+        sha256: (await this.#ports.kernels.sha256File(path, this.#signal)).toHex(),
         notices: [
           ...noticesOf(given, { ...found, format: format?.name, isCut }),
           ...filter.notices,
@@ -281,7 +281,7 @@ class Reading {
       );
       const isUneven = inProportion < Math.min(kinds.length, fromChunk + (chunks ?? 0));
       const uneven = `only the first ${inProportion} chunks cover every kind of text; later ones lack some kinds`;
-      const sha256 = hex(await this.#ports.kernels.sha256File(path, this.#signal));
+      const sha256 = (await this.#ports.kernels.sha256File(path, this.#signal)).toHex();
       return {
         name,
         given,

@@ -9,7 +9,7 @@
 
 import type { Notice } from '../../../proto/events/notices.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   encodeIndex,
   INDEX_FILE,
@@ -110,7 +110,7 @@ export class MergedSource implements Source {
   async digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void) {
     const { base } = this.#inputs;
     const generated = this.#generated.get(file);
-    if (generated !== undefined) return hex(this.#sha256(generated));
+    if (generated !== undefined) return this.#sha256(generated).toHex();
     const merged = this.#files.get(file);
     if (merged === undefined) return await this.#owner(file).digest(file, signal, onDone);
     const report = (bytes: number) => onDone?.(Math.min(bytes, merged.bytes));

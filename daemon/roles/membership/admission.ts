@@ -9,7 +9,6 @@
 import { isOlder } from '../../../proto/build.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { ClusterState, NetworkKey } from '../../core/membership/cluster-state.ts';
 import { clusterFaults, guestFaults, joinFaults } from '../../core/membership/faults.ts';
 import {
@@ -100,7 +99,7 @@ export class Admission {
     const { epoch, key } = this.#keyFor(options.role);
     const nowMs = wallClock();
     const invite: Invite = {
-      id: hex(id),
+      id: id.toHex(),
       role: options.role,
       createdMs: nowMs,
       expiresMs: nowMs + options.ttlMs,

@@ -9,7 +9,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { NetworkKey } from '../../core/membership/cluster-state.ts';
 import { clusterFaults, guestFaults, joinFaults } from '../../core/membership/faults.ts';
 import {
@@ -55,7 +54,7 @@ export function joinRequest(
   const key = cryptography.deriveKey(token.secret, token.invite, VERIFIER_PURPOSE);
   const message = proofMessage(token.cluster, membership.self, token.coordinator, nonce);
   return encodeJoinRequest({
-    invite: hex(token.invite),
+    invite: token.invite.toHex(),
     nonce,
     proof: cryptography.mac(key, message),
     name: cleanName(name),

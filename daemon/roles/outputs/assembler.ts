@@ -9,7 +9,7 @@
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   downloadRecord,
   hasSameKernels,
@@ -251,7 +251,7 @@ export class Assembler implements OutputAssembler {
     if (this.holds(extent)) this.#readBack = undefined;
     await this.#file.write(offset, bytes);
     this.isUnverified ||= isUnverified ?? this.#ports.download?.isHeld?.() ?? false;
-    if (sum !== undefined) this.#checksums.set(hex(digest), sum.slice());
+    if (sum !== undefined) this.#checksums.set(digest.toHex(), sum.slice());
     this.#invalidated.delete(extent);
     this.#written.push({ extent, digest: digest.slice() });
     this.#pending.add(extent);
@@ -310,7 +310,7 @@ export class Assembler implements OutputAssembler {
       wrong.filter(({ extent }) => extent === undefined),
       signal,
     );
-    this.#digest = first === undefined && digest !== undefined ? hex(digest) : undefined;
+    this.#digest = first === undefined && digest !== undefined ? digest.toHex() : undefined;
     const lost = wrong.flatMap(({ extent }) => (extent === undefined ? [] : [extent]));
     for (const extent of lost) this.#digests.delete(extent);
     return lost;
@@ -416,7 +416,7 @@ export class Assembler implements OutputAssembler {
       return { kind: 'digest', value: this.#ports.sha256(this.#fixedBytes(offset, bytes)) };
     }
     const digest = this.#digests.get(extent);
-    const sum = digest && this.#checksums.get(hex(digest));
+    const sum = digest && this.#checksums.get(digest.toHex());
     return sum === undefined ? { kind: 'digest', value: digest } : { kind: 'sum', value: sum };
   }
 

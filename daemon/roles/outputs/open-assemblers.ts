@@ -12,7 +12,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import type { OutputPlace, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { placeOutputs } from '../../core/plan/output-placement.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import { heldName } from '../../core/plan/shards.ts';
@@ -452,7 +452,7 @@ class Opening {
       await remote.distrust();
       remote.forget([...output.extents.keys()]);
     }
-    const placed = { ...remote.at, peer: on.peer, id: hex(output.id) };
+    const placed = { ...remote.at, peer: on.peer, id: output.id.toHex() };
     await spread.undoLog?.noteRemote(placed, isWhole(remote));
     this.#remotes.set(index, remote);
     this.#assemblers.set(index, remote);

@@ -8,7 +8,6 @@
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { PlacedElsewhere } from '../../../proto/reports/held-data.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 
@@ -75,7 +74,7 @@ function decode(bytes: Uint8Array): PlacedOn {
 }
 
 /** The name of an empty file, which outlives the output's own record. */
-const suspectMark = ({ id }: Pick<MappedOutput, 'id'>): string => hex(id.map((byte) => ~byte));
+const suspectMark = ({ id }: Pick<MappedOutput, 'id'>): string => id.map((byte) => ~byte).toHex();
 
 export class PlacementRecord {
   readonly #files: DurableFiles;
@@ -88,19 +87,19 @@ export class PlacementRecord {
   }
 
   async get({ id }: MappedOutput): Promise<PlacedOn | undefined> {
-    const bytes = await this.#files.read(hex(id));
+    const bytes = await this.#files.read(id.toHex());
     return bytes === undefined ? undefined : decode(bytes);
   }
 
   async set({ id }: MappedOutput, { peer, name }: PlacedOn): Promise<void> {
     await this.#files.write(
-      hex(id),
+      id.toHex(),
       new TextEncoder().encode(`${peer}\n${name}\n${this.#directory}`),
     );
   }
 
   async remove({ id }: Pick<MappedOutput, 'id'>): Promise<void> {
-    await this.#files.remove(hex(id));
+    await this.#files.remove(id.toHex());
   }
 
   /** Whether another machine's copy may have miscomputed blocks that its journal does not know of. */

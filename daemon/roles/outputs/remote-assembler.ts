@@ -17,7 +17,7 @@ import type {
   StoredExtents,
   Verified,
 } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { heldName } from '../../core/plan/shards.ts';
@@ -98,7 +98,7 @@ export class RemoteAssembler implements OutputAssembler {
         if (to.peer !== this.peer || blob.run !== run) return undefined;
         if (blob.kind === 'extent')
           return partOf(this.#offered.get(blob.unit), blob.bytes, ...part);
-        if (blob.kind !== 'assembly-map' || hex(blob.digest) !== hex(map)) return undefined;
+        if (blob.kind !== 'assembly-map' || blob.digest.toHex() !== map.toHex()) return undefined;
         mapBytes ??= assemblyMap(this.output);
         return partOf(mapBytes, blob.bytes, ...part);
       },
@@ -228,7 +228,7 @@ export class RemoteAssembler implements OutputAssembler {
     const use = (answer: Verified): void => {
       const { digest, path = file, stored = new Uint8Array() } = answer;
       onPart(answer);
-      if (digest !== undefined) [this.sha256, this.path] = [hex(digest), path];
+      if (digest !== undefined) [this.sha256, this.path] = [digest.toHex(), path];
       else if (this.#store(stored, true).length === 0)
         throw new RefusedError('it did not seal the output');
     };

@@ -9,7 +9,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import { hasSameKernels } from '../../core/plan/extent-journal.ts';
 import type { PreviousExtent } from '../../core/plan/previous-output.ts';
@@ -107,7 +107,7 @@ function isSameFile(one: PreviousFile, other: PreviousFile): boolean {
 }
 
 function isSame(one: MappedOutput, other: MappedOutput): boolean {
-  return hex(one.id) === hex(other.id);
+  return one.id.toHex() === other.id.toHex();
 }
 
 // Direct I/O needs no copy if bytes have the same offset within a page in memory as in the file.

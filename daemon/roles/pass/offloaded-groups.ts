@@ -7,7 +7,6 @@
  * report about the source bytes is ignored: wrong weights give different sums.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import {
   type Ask,
   type BlobName,
@@ -200,7 +199,7 @@ export class OffloadedGroups {
             signal,
           });
           const found = await this.#digest(layer, group, into);
-          if (hex(found) !== hex(digest))
+          if (found.toHex() !== digest.toHex())
             throw new Error('the sums do not match the signed digest');
         };
         await retry(attempt, ports.clock, signal);

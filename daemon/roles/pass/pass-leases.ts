@@ -6,7 +6,7 @@
 
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
-import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { GRAM_COPIES, gramBytes } from '../../core/importance/gram.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { ubatchHint } from '../../core/schedule/homes.ts';
@@ -93,7 +93,7 @@ export class PassLeases {
   }
 
   descriptionOf(digest: Uint8Array): Uint8Array | undefined {
-    const at = this.#digests.findIndex((each) => hex(each) === hex(digest));
+    const at = this.#digests.findIndex((each) => each.toHex() === digest.toHex());
     return this.#of.variants[at]?.description;
   }
 

@@ -6,7 +6,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId, SumsHeld } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
@@ -50,7 +49,7 @@ export class SumsIntake {
   take(from: PeerId, of: SumsOf, digest: Uint8Array, signal: AbortSignal): Promise<boolean> {
     const { run, model, store, ports, onPulled } = this.#parts;
     const { layer, group } = of;
-    return this.#turns.take(`${from} ${hex(digest)}`, async () => {
+    return this.#turns.take(`${from} ${digest.toHex()}`, async () => {
       const statistics = model.statistics[layer];
       if (statistics === undefined || !this.#isWanted(of)) return true;
       if (store.has(layer, group, of.leftOut)) return true;
@@ -63,7 +62,7 @@ export class SumsIntake {
           await ports.network?.pull([from], { kind: 'sums', run, digest, bytes }, into, { signal });
           const named = { layer, groups: groupSet([group]) };
           const found = sumsDigest(ports.sha256, named, await ports.kernels.sha256(into));
-          if (hex(found) !== hex(digest)) throw wrong;
+          if (found.toHex() !== digest.toHex()) throw wrong;
         };
         const failure = await retry(pull, ports.clock, signal).catch((error: unknown) => error);
         if (failure === wrong && !signal.aborted) throw wrong;

@@ -8,7 +8,7 @@ import {
   type RunId,
   SHA256_STATE_BYTES,
 } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { FragmentStore, Network, PieceDigests } from '../../ports/index.ts';
 import {
   type ChainLink,
@@ -56,7 +56,7 @@ export async function continueHash(
   bytes: Uint8Array,
   state: Uint8Array,
 ): Promise<PieceDigests> {
-  const key = hex(sha256(new TextEncoder().encode(name)));
+  const key = sha256(new TextEncoder().encode(name)).toHex();
   await store.put(run, key, bytes);
   try {
     const job = { path: store.path(run, key), offset: 0, pieces: fragmentSizes(bytes.length) };

@@ -7,7 +7,6 @@ import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { finish, goOn } from '../../../cluster-tests/support/hub/chain-hash.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
   fileSegments,
@@ -24,7 +23,7 @@ const clock = { now: () => 0, after: () => () => undefined };
 const RUN = 'ab'.repeat(16);
 const ORIGIN = { hubUrl: 'https://hub', repository: 'org/name', commit: 'cd'.repeat(20) };
 const FILE = Uint8Array.from({ length: 300 }, (_, at) => at);
-const fileDigest = hex(sha256(FILE));
+const fileDigest = sha256(FILE).toHex();
 const OWN: FilePiece = { file: 'a', fileDigest, offset: 10, bytes: 100 };
 const LAYER: FilePiece = { file: 'a', fileDigest, offset: 150, bytes: 100 };
 

@@ -16,7 +16,7 @@ import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer/peer-messa
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { inTerminal, remedies } from '../../../proto/remedy.ts';
 import { differsFromEarlier } from '../../../proto/source-changed.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
   type FileSegment,
@@ -317,8 +317,8 @@ export class FileChains {
     }
     const { digest } = await this.#hash(new Uint8Array(0), state);
     const wanted = digestOf(fileDigests, file);
-    if (hex(digest) === wanted) return;
-    throw this.open(file, `SHA-256 ${hex(digest)}, but the repository lists ${wanted}`);
+    if (digest.toHex() === wanted) return;
+    throw this.open(file, `SHA-256 ${digest.toHex()}, but the repository lists ${wanted}`);
   }
 
   /** Continues the chain at a holder of the piece, or downloads it again if no holder is left. */

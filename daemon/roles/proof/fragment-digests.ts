@@ -5,7 +5,7 @@
  */
 
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
 import { Semaphore } from '../../util/semaphore.ts';
@@ -56,5 +56,5 @@ export class FragmentDigests {
 
 /** The name of a piece in the store, the same for every run of the same source. */
 export function fragmentKey(sha256: Sha256, piece: Omit<FilePiece, 'file'>): string {
-  return hex(sha256(new TextEncoder().encode(pieceKey(piece))));
+  return sha256(new TextEncoder().encode(pieceKey(piece))).toHex();
 }

@@ -5,7 +5,7 @@
  *   fragment ──▶ checked by its keeper, against the coordinator's digest ──▶ the slice and its SHA-256 ──▶ checked on arrival
  */
 
-import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { DIGEST_BYTES, type PeerId, type SliceBlob } from '../../../proto/peer/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { FragmentStore, Kernels, Network } from '../../ports/index.ts';
@@ -24,11 +24,11 @@ export async function readSlice(
   const end = start + bytes - DIGEST_BYTES;
   if (end > fragmentBytes) return undefined;
   const fragment = new Uint8Array(fragmentBytes);
-  if (!(await store.readPart(run, hex(key), fragmentOffset, fragment))) return undefined;
+  if (!(await store.readPart(run, key.toHex(), fragmentOffset, fragment))) return undefined;
   const slice = fragment.subarray(start, end);
   // Hashed before the check, so that a bit that flips in between fails one of the two.
   const digest = sha256(slice);
-  if (hex(await kernels.sha256(fragment)) !== hex(fragmentDigest)) return undefined;
+  if ((await kernels.sha256(fragment)).toHex() !== fragmentDigest.toHex()) return undefined;
   return joinBytes([digest, slice]);
 }
 
@@ -45,7 +45,7 @@ export async function pullSlice(
     signal,
   });
   const slice = reply.subarray(DIGEST_BYTES);
-  if (hex(sha256(slice)) !== hex(reply.subarray(0, DIGEST_BYTES)))
+  if (sha256(slice).toHex() !== reply.subarray(0, DIGEST_BYTES).toHex())
     throw new Error('a slice does not match its digest');
   return slice;
 }

@@ -6,7 +6,7 @@
 
 import { differsFromEarlier } from '../../../proto/source-changed.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
-import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { FinishedFiles, Kernels, RemoteFiles, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { addChecksum, checkedBody } from '../shared/checksummed.ts';
@@ -53,7 +53,7 @@ export class KnownRanges {
 
   /** The bytes must have matched the hub's digest of their file. */
   note(range: SourceRange, bytes: Uint8Array): void {
-    this.#digests.set(keyOf(range), hex(this.#ports.sha256(bytes)));
+    this.#digests.set(keyOf(range), this.#ports.sha256(bytes).toHex());
   }
 
   /** If the disk is full, a later run only has to sweep the source again. */
@@ -66,7 +66,7 @@ export class KnownRanges {
   async read(range: SourceRange, into: Uint8Array, signal?: AbortSignal): Promise<void> {
     assert(this.#remote !== undefined, 'the source is on a hub');
     await this.#remote.readUnverified(range.file, range.offset, into, signal);
-    if (hex(this.#ports.sha256(into)) !== this.#digests.get(keyOf(range)))
+    if (this.#ports.sha256(into).toHex() !== this.#digests.get(keyOf(range)))
       throw differsFromEarlier(range);
   }
 }

@@ -9,7 +9,7 @@
 
 import type { RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { ROW_GROUP_BYTES_MAX } from '../../core/models/row-groups.ts';
 import {
   type FilePiece,
@@ -236,5 +236,5 @@ export function segmentsOf(
 }
 
 function openFiles(release: RunId, { sha256, measurements }: ProofPorts): Promise<DurableFiles> {
-  return measurements.open(hex(sha256(new TextEncoder().encode(`pieces of ${release}`))));
+  return measurements.open(sha256(new TextEncoder().encode(`pieces of ${release}`)).toHex());
 }

@@ -16,7 +16,7 @@ import {
   type RunId,
   type SourceOrigin,
 } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
 import type { Clock, FragmentStore, PieceDigests } from '../../ports/index.ts';
 import type { MappedPiece } from '../../ports/weight-piece.ts';
@@ -283,11 +283,11 @@ export function isSameFragments(
   some: readonly Uint8Array[],
   others: readonly Uint8Array[],
 ): boolean {
-  return some.map(hex).join() === others.map(hex).join();
+  return some.map((bytes) => bytes.toHex()).join() === others.map((bytes) => bytes.toHex()).join();
 }
 
 function digestsKey(sha256: Sha256, piece: Parameters<typeof fragmentKey>[1]): string {
-  return hex(sha256(new TextEncoder().encode(`leaves of ${fragmentKey(sha256, piece)}`)));
+  return sha256(new TextEncoder().encode(`leaves of ${fragmentKey(sha256, piece)}`)).toHex();
 }
 
 function sentenceOf(error: unknown): string {

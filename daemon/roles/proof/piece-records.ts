@@ -8,7 +8,7 @@
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { Clock, DurableFiles } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -85,7 +85,13 @@ export class PieceRecords {
     if (known?.holders.includes(holder)) return isSameFragments(known.fragments, fragments);
     if (!this.#note(place, fragments, holder)) return false;
     const { fileDigest, offset, bytes } = place;
-    this.#unwritten.push([fileDigest, offset, bytes, fragments.map(hex).join(''), holder]);
+    this.#unwritten.push([
+      fileDigest,
+      offset,
+      bytes,
+      fragments.map((bytes) => bytes.toHex()).join(''),
+      holder,
+    ]);
     // After a failure the next write includes these records; whoever waits for it gets its error.
     this.#cancelTimer ??= this.#clock.after(
       WRITE_MS,
@@ -110,7 +116,7 @@ export class PieceRecords {
     const before = [...this.#names];
     const lines = [...this.#records.values()].flatMap(({ fragments, holders, ...place }) => {
       const { offset, bytes } = place;
-      const text = fragments.map(hex).join('');
+      const text = fragments.map((bytes) => bytes.toHex()).join('');
       return holders.map((holder): Line => [place.fileDigest, offset, bytes, text, holder]);
     });
     // Until the old files are deleted they count; then the chain does not close again.
@@ -149,7 +155,7 @@ export class PieceRecords {
   async #writeFile(lines: readonly Line[]): Promise<void> {
     let name: string;
     do {
-      name = hex(this.#sha256(new TextEncoder().encode(`records ${this.#number++}`)));
+      name = this.#sha256(new TextEncoder().encode(`records ${this.#number++}`)).toHex();
     } while (this.#names.has(name));
     this.#names.add(name);
     await this.#files.write(name, new TextEncoder().encode(JSON.stringify(lines)));

@@ -8,7 +8,7 @@
  * to be cleaned up after a wrong download: its id is never used again.
  */
 
-import { digestFields, hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import { digestFields, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import type { Download, OutputAssembler } from '../outputs/output-assembler.ts';
 
@@ -70,7 +70,7 @@ export class Quarantine {
   async findDownload(): Promise<Download | undefined> {
     const id = await this.#findDownload?.();
     if (id === undefined) return undefined;
-    return { id: hex(digestFields(this.#ports.sha256, [id])), isHeld: () => this.isPending };
+    return { id: digestFields(this.#ports.sha256, [id]).toHex(), isHeld: () => this.isPending };
   }
 
   /** Call it for outputs that have just been opened, so that `release` marks them as verified. */

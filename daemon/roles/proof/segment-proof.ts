@@ -9,7 +9,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { digestMismatch } from '../../../proto/source-changed.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { firstState } from '../../core/plan/file-segments.ts';
 import type { Segment, SegmentsByFile } from '../../core/run/segments.ts';
 import type { PartialFiles, Source } from '../../ports/index.ts';
@@ -70,7 +69,7 @@ export class SegmentProof {
   async check(segment: Segment, signal: AbortSignal): Promise<void> {
     if (this.#checked.has(segment)) return;
     const known = this.#openFile(segment).segments[segment.offset];
-    const state = known?.state ?? hex(firstState());
+    const state = known?.state ?? firstState().toHex();
     const { digest } = await this.#hash(segment, state, signal);
     if (known === undefined) this.#note(segment, state, digest);
     else if (known.digest === digest) this.#checked.add(segment);
@@ -123,7 +122,7 @@ export class SegmentProof {
 
   async #hash(segment: Segment, state: string, signal: AbortSignal) {
     const found = await this.#parts.store.hashSegment(segment, Buffer.from(state, 'hex'), signal);
-    return { digest: hex(found.digest), state: hex(found.chain) };
+    return { digest: found.digest.toHex(), state: found.chain.toHex() };
   }
 
   #note(segment: Segment, state: string, digest: string): void {
@@ -136,7 +135,7 @@ export class SegmentProof {
     const { files } = this.#parts.record;
     const known = files.find((record) => record.file === file);
     if (known !== undefined) return known;
-    const begun = { file, hashed: 0, state: hex(firstState()), segments: {} };
+    const begun = { file, hashed: 0, state: firstState().toHex(), segments: {} };
     files.push(begun);
     return begun;
   }

@@ -8,7 +8,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
 import { PUBLISHED_FILE, publishedRecord } from '../../../proto/formats/published-record.ts';
 import { hintOf } from '../../../proto/remedy.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { CARD_FILE, sectionDigest, splitCard } from '../../core/release/card/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import type {
@@ -75,7 +75,7 @@ export async function readOnHub(
   const download = async (file: string): Promise<Uint8Array | undefined> => {
     if ((state.files.get(file)?.bytes ?? Infinity) > LOCK_BYTES_MAX) return undefined;
     const bytes = await state.read(file);
-    files.set(file, hex(sha256(bytes)));
+    files.set(file, sha256(bytes).toHex());
     return bytes;
   };
   const [record, card] = [await download(PUBLISHED_FILE), await download(CARD_FILE)];

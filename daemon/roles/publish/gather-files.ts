@@ -17,7 +17,7 @@ import {
 import { PUBLISHED_FILE } from '../../../proto/formats/published-record.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   CARD_BYTES_MAX,
   CARD_FILE,
@@ -101,7 +101,7 @@ export async function gatherFiles(
   if (context.isStep && hub) await dropPulledPictures(opened, own, hub, context);
   const found = [...local.filter(({ file }) => opened.has(file)), ...remote.map(remoteFile)];
   const files = lock && hub ? await withHubFiles(found, lock, hub, folder, context) : found;
-  if (lockBytes && lock) await checkDigests(files, lock, hex(context.sha256(lockBytes)));
+  if (lockBytes && lock) await checkDigests(files, lock, context.sha256(lockBytes).toHex());
   // The list of a folder does not look into the folders of its subfolders.
   const isSent = (entry: string): boolean =>
     opened.has(entry) || [...opened.keys()].some((file) => file.startsWith(`${entry}/`));

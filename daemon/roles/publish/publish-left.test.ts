@@ -34,7 +34,6 @@ import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { openFolderFiles } from '../../adapters/disk/folder-files.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { encodeLock } from '../../core/release/lock.ts';
 import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
@@ -113,7 +112,7 @@ const network = (): ReturnType<PublishPorts['network']> => ({
   pull: async ([peer = ''], blob, into) => {
     if (away.has(peer)) throw new Error('it is not connected');
     if (blob.kind !== 'output' || blob.run !== RELEASE) throw new Error('another blob');
-    const found = held.get(hex(blob.id));
+    const found = held.get(blob.id.toHex());
     if (found === undefined || blob.offset + blob.bytes > found.length) throw new Error('absent');
     into.set(found.subarray(blob.offset, blob.offset + blob.bytes));
     pulled += into.length;
@@ -244,7 +243,8 @@ test('an offline machine is reported before any upload, and in the preview', asy
 
 test('publishing fails if a machine disconnects mid-upload, and resumes later', async () => {
   onPull = (blob) => {
-    if (blob.offset < 2 * MIB || hex(blob.id) !== idOf('a-large.gguf') || blob.bytes === 1) return;
+    if (blob.offset < 2 * MIB || blob.id.toHex() !== idOf('a-large.gguf') || blob.bytes === 1)
+      return;
     away.add('a');
     throw new Error('the stream has ended');
   };
@@ -263,7 +263,8 @@ test('publishing fails if a machine disconnects mid-upload, and resumes later', 
 
 test('parts that were sent with wrong bytes are sent again by the next run', async () => {
   onPull = ({ id, offset, bytes }, into) => {
-    if (hex(id) === idOf('a-large.gguf') && offset === 0 && bytes > 1) into[5] = (into[5] ?? 0) ^ 1;
+    if (id.toHex() === idOf('a-large.gguf') && offset === 0 && bytes > 1)
+      into[5] = (into[5] ?? 0) ^ 1;
   };
   expect((await faultOf()).kind.code).toBe('QD-2523');
   onPull = () => undefined;
@@ -276,7 +277,7 @@ test.each(Object.keys(contents))(
   '%s is not published if its bytes changed after sealing',
   async (name) => {
     onPull = ({ id, offset, bytes }, into) => {
-      if (hex(id) === idOf(name) && offset === 0 && bytes > 1) into[5] = (into[5] ?? 0) ^ 1;
+      if (id.toHex() === idOf(name) && offset === 0 && bytes > 1) into[5] = (into[5] ?? 0) ^ 1;
     };
     const fault = await faultOf();
     expect([fault.kind.code, fault.detail.file]).toEqual(['QD-2523', name]);

@@ -10,7 +10,7 @@
 import type { PublishFile } from '../../../proto/events/publish-plan.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { SentFile } from '../../ports/index.ts';
 import type { ReleaseFile } from '../../ports/release.ts';
 import { hashPieces } from '../release/hash-pieces.ts';
@@ -50,7 +50,7 @@ export async function hashedFile(
       const piece = new Uint8Array(Math.min(PIECE_BYTES, bytes - start));
       await opened.read(start, piece, signal);
       const expected = digests.subarray(index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES);
-      if (!hex(sha256(piece)).startsWith(hex(expected))) {
+      if (!sha256(piece).toHex().startsWith(expected.toHex())) {
         throw new FaultError(publishFaults.changed, { file, byte: start });
       }
       into.set(
@@ -59,7 +59,7 @@ export async function hashedFile(
       );
     }
   };
-  return { file, bytes, sha256: hex(whole), read, isUnchanged: opened.isUnchanged };
+  return { file, bytes, sha256: whole.toHex(), read, isUnchanged: opened.isUnchanged };
 }
 
 function* piecesOf(bytes: number): Generator<{ bytes: number }> {
@@ -71,7 +71,7 @@ export function memoryFile(file: string, content: Uint8Array, sha256: Sha256): S
   return {
     file,
     bytes: content.length,
-    sha256: hex(sha256(content)),
+    sha256: sha256(content).toHex(),
     read: async (offset, into) => into.set(content.subarray(offset, offset + into.length)),
   };
 }

@@ -6,7 +6,6 @@
  * The schedule knows nothing of guests: it only learns that a task is done.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Ask, Lease, MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
@@ -191,7 +190,9 @@ export class OffloadedTasks {
       read: async (_, blob, ...part) => {
         const { importance } = task;
         const isIt =
-          blob.kind === 'importance' && importance && hex(blob.digest) === hex(importance.digest);
+          blob.kind === 'importance' &&
+          importance &&
+          blob.digest.toHex() === importance.digest.toHex();
         return isIt ? partOf(numberBytes(importance.values), blob.bytes, ...part) : undefined;
       },
       take: async (pull, attestation) => {

@@ -11,7 +11,6 @@
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Lease, LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Plan, Task } from '../../core/plan/plan.ts';
@@ -212,10 +211,10 @@ type Difference = Pick<Mismatch, 'unit' | 'digest' | 'expected'>;
 
 /** The first unit that both have with different digests. */
 function differing(made: readonly MadeUnit[], right: readonly MadeUnit[]): Difference | undefined {
-  const digests = new Map(right.map(({ unit, digest }) => [unit, hex(digest)]));
+  const digests = new Map(right.map(({ unit, digest }) => [unit, digest.toHex()]));
   for (const { unit, digest } of made) {
-    const expected = digests.get(unit) ?? hex(digest);
-    if (hex(digest) !== expected) return { unit, digest: hex(digest), expected };
+    const expected = digests.get(unit) ?? digest.toHex();
+    if (digest.toHex() !== expected) return { unit, digest: digest.toHex(), expected };
   }
   return undefined;
 }

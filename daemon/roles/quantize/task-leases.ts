@@ -1,7 +1,6 @@
 /** Describes tasks to another machine, and serves the bytes that they need. */
 
 import type { BlobName, Lease, LeasedTask, PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
 import { keptExtents } from '../../core/plan/kept-blocks.ts';
@@ -34,7 +33,7 @@ export class TaskLeases implements BlobProvider {
     const { plan, cluster, proof, assemblers } = this.#parts;
     const tasks = wanted.flatMap(({ task }) => plan.tasks[task] ?? []);
     for (const { digest, values } of tasks.flatMap(listVectors))
-      this.#weights.set(hex(digest), values);
+      this.#weights.set(digest.toHex(), values);
     const described = await Promise.all(wanted.map((each) => this.#describe(peer, each)));
     const placements = wanted.flatMap(({ task, extents }) =>
       extents.flatMap((extent) => plan.tasks[task]?.extents[extent]?.placements ?? []),
@@ -77,7 +76,7 @@ export class TaskLeases implements BlobProvider {
 
   #gramOf(index: number): string[] {
     const { moments, headGram } = this.#parts.plan.tasks[index] ?? {};
-    return [moments, headGram].flatMap((gram) => (gram ? hex(gram.digest) : []));
+    return [moments, headGram].flatMap((gram) => (gram ? gram.digest.toHex() : []));
   }
 
   async read(
@@ -87,10 +86,10 @@ export class TaskLeases implements BlobProvider {
     bytes: number,
   ): Promise<Uint8Array | undefined> {
     const { proof, source } = this.#parts;
-    const weights = blob.kind === 'importance' && this.#weights.get(hex(blob.digest));
+    const weights = blob.kind === 'importance' && this.#weights.get(blob.digest.toHex());
     if (weights) return partOf(numberBytes(weights), blob.bytes, offset, bytes);
     if (blob.kind === 'importance')
-      return this.#parts.moments?.read(hex(blob.digest), offset, bytes);
+      return this.#parts.moments?.read(blob.digest.toHex(), offset, bytes);
     const piece = blob.kind === 'source' && this.#pieces.get(pieceKey(blob));
     if (!piece) return undefined;
     const into = allocateUncleared(bytes);

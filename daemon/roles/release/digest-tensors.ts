@@ -9,7 +9,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { type Piece, piecesOf } from '../../core/release/verify/pieces.ts';
@@ -83,11 +82,11 @@ async function digestHere(
   try {
     const digests: string[] = [];
     const digest = await hashPieces(opened, pieces, {
-      onPieces: (_, found) => void digests.push(...found.map(hex)),
+      onPieces: (_, found) => void digests.push(...found.map((bytes) => bytes.toHex())),
       onBytes: (more) => progress.add(more),
       signal,
     });
-    return { sha256: hex(digest), digests };
+    return { sha256: digest.toHex(), digests };
   } finally {
     await opened.close();
   }
@@ -110,7 +109,7 @@ export async function digestStream(
       whole.update(into);
       progress.add(into.length);
     }
-    digests.push(hex(own.digest()));
+    digests.push(own.digest().toHex());
   }
-  return { sha256: hex(whole.digest()), digests };
+  return { sha256: whole.digest().toHex(), digests };
 }

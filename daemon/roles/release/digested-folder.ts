@@ -5,7 +5,6 @@
  */
 
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { FolderFiles, Kernels } from '../../ports/index.ts';
 
 type Digested = PureLock['files'][number];
@@ -27,7 +26,7 @@ export class DigestedFolder {
 
   async put(file: string, content: string | Uint8Array): Promise<string> {
     const bytes = typeof content === 'string' ? encoded(content) : content;
-    const sha256 = hex(await this.#kernels.sha256(bytes));
+    const sha256 = (await this.#kernels.sha256(bytes)).toHex();
     await this.raw.write(file, bytes);
     this.#files.set(file, { file, bytes: bytes.length, sha256 });
     return sha256;

@@ -12,7 +12,6 @@ import {
   quantizeRequest,
   type ReleaseRequest,
 } from '../../../proto/requests/requests.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { checkHead } from '../../core/models/families/gemma4-assistant.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
@@ -192,7 +191,7 @@ export async function keptHead(
   const digest = await withFile(folder, file, (it) =>
     hashPieces(it, evenPieces(it.bytes), context),
   );
-  if (hex(digest) !== output.sha256) {
+  if (digest.toHex() !== output.sha256) {
     throw new FaultError(makeFaults.keptHead, { file, why: 'it does not match the lockfile' });
   }
   // With --overwrite the model may be another one.

@@ -7,7 +7,6 @@
  * The outputs have their journals instead (runs/check-outputs.ts).
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type LockFile, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
@@ -67,7 +66,7 @@ export function guardFolder(
   ports: FolderPorts,
 ): FolderFiles {
   const folder = ports.openFolder(outDir);
-  const digest = (bytes: Uint8Array): string => hex(ports.sha256(bytes));
+  const digest = (bytes: Uint8Array): string => ports.sha256(bytes).toHex();
   const known = new Set(existing && releaseFiles(existing).map(({ sha256 }) => sha256));
   if (existing) known.add(digest(encoded(encodeSums(pureFiles(existing.lock)))));
   const readForeign = async (name: string): Promise<Uint8Array | undefined> => {
@@ -100,8 +99,8 @@ export async function saveCopy(
 ): Promise<string> {
   const folder = openFolder(`${outDir}.private`);
   const own = file.replace(/^.*\//, '');
-  const [there, digest] = [await folder.read(own), hex(sha256(bytes))];
-  const isTaken = there !== undefined && hex(sha256(there)) !== digest;
+  const [there, digest] = [await folder.read(own), sha256(bytes).toHex()];
+  const isTaken = there !== undefined && sha256(there).toHex() !== digest;
   const name = isTaken
     ? own.replace(/(?<=.)(\.\w+)?$/, `-${digest.slice(0, SUFFIX_DIGITS)}$1`)
     : own;

@@ -20,7 +20,7 @@ import {
 } from '../../../proto/formats/repository-record.ts';
 import { HUB_PREFIX, parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { hasSameTensors } from '../../core/release/changes.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { parseStrictly, readLock } from '../../core/release/read-lock.ts';
@@ -55,7 +55,7 @@ async function readHubRelease(
   const folder = folderOf(repository, state);
   const bytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, []);
   const lockFile = bytes && (await asFinding([], () => readLock(bytes)));
-  return { state, folder, lockFile, lockDigest: bytes && hex(sha256(bytes)) };
+  return { state, folder, lockFile, lockDigest: bytes && sha256(bytes).toHex() };
 }
 
 /** Undefined if the repository does not exist, or this user may not see it. */

@@ -8,7 +8,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { DEFAULT_DATASET } from '../../core/importance/text-names.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type RebuildPaths, textsOf } from '../../core/release/rebuild.ts';
@@ -70,7 +69,7 @@ async function findBuiltIn(
 ): Promise<string | undefined> {
   if (name !== DEFAULT_DATASET) return undefined;
   const path = `${textDirectory}/${DEFAULT_DATASET}`;
-  return hex(await kernels.sha256File(path, signal)) === sha256 ? path : undefined;
+  return (await kernels.sha256File(path, signal)).toHex() === sha256 ? path : undefined;
 }
 
 function missingTexts(texts: ReturnType<typeof textsOf>): FaultError {

@@ -6,7 +6,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedText } from '../../../proto/formats/lockfile.ts';
-import { hex, runId } from '../../core/ids/unit-id.ts';
+import { runId } from '../../core/ids/unit-id.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { findChecked, keepChecked } from '../sums/finished-matrices.ts';
 
@@ -38,5 +38,5 @@ export async function findText(
     if (error instanceof FaultError) return undefined;
     throw error;
   }
-  return hex(await ports.kernels.sha256File(path, signal)) === sha256 ? path : undefined;
+  return (await ports.kernels.sha256File(path, signal)).toHex() === sha256 ? path : undefined;
 }

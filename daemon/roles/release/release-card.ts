@@ -16,7 +16,6 @@ import { useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { parseJsonFile } from '../../core/checkpoint/config.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
 import { withoutProvenance } from '../../core/models/from-gguf/provenance.ts';
 import { type CardFacts, sectionOf } from '../../core/release/card/card.ts';
@@ -206,7 +205,7 @@ async function editedCard(
   const { sha256 } = ports;
   const bytes = await folder.raw.read(CARD_FILE);
   if (bytes === undefined) return undefined;
-  const digest = hex(sha256(bytes));
+  const digest = sha256(bytes).toHex();
   // Versions before 0.3.0 signed the whole card, and nobody has touched this one.
   if (existing?.files.some((file) => file.sha256 === digest)) return undefined;
   const parts = await asFinding([], () => splitCard(decodeCard(CARD_FILE, bytes)));

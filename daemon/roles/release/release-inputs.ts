@@ -13,7 +13,7 @@ import { INPUT_FILE, PROMPTS_FILE } from '../../core/checkpoint/sentence-setting
 import { UNIGRAM_MODEL } from '../../core/checkpoint/sentencepiece-model.ts';
 import { compatFilesOf } from '../../core/checkpoint/tokenizer-folder.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
-import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
+import { CONTRACT } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { DEFAULT_DATASET, datasetsOf, matrixName } from '../../core/importance/text-names.ts';
 import { WORD_PIECES } from '../../core/models/vocabulary/legacy-tokenizer.ts';
@@ -217,7 +217,7 @@ export class ReleaseInputs {
     const found = await this.#givenFile(imatrix.path);
     const file = this.#isNamed ? given : matrixName(model, given);
     const content = this.#isNamed ? found : withoutNames(file, found);
-    return { file, content, sha256: hex(await this.#ports.kernels.sha256(content)) };
+    return { file, content, sha256: (await this.#ports.kernels.sha256(content)).toHex() };
   }
 
   /** The copies that this release puts beside its outputs. */

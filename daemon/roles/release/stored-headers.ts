@@ -5,7 +5,7 @@
  */
 
 import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { FolderFiles } from '../../ports/index.ts';
 import type { ReleaseFile } from '../../ports/release.ts';
 
@@ -21,7 +21,7 @@ export async function storeHeader(
   header: Uint8Array,
   { openFolder, sha256 }: HeaderPorts,
 ): Promise<void> {
-  await openFolder(outDir).write(`.quantd/${hex(sha256(header))}${SUFFIX}`, header);
+  await openFolder(outDir).write(`.quantd/${sha256(header).toHex()}${SUFFIX}`, header);
 }
 
 export async function findHeader(
@@ -30,7 +30,7 @@ export async function findHeader(
   { openFolder, sha256 }: HeaderPorts,
 ): Promise<Uint8Array | undefined> {
   const header = await openFolder(outDir).read(`.quantd/${digest}${SUFFIX}`);
-  return header && hex(sha256(header)) === digest ? header : undefined;
+  return header && sha256(header).toHex() === digest ? header : undefined;
 }
 
 /** Deletes all stored headers but those that these outputs have. */

@@ -1,7 +1,6 @@
 /** Writes the files that differ between clusters, and the checksums and signature of everything. */
 
 import type { Build } from '../../../proto/build.ts';
-import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { PeerWork } from '../../../proto/events/events.ts';
 import {
   LOCK_FILE,
@@ -103,8 +102,8 @@ export async function writeLock(
   const signature = {
     algorithm: 'ed25519',
     peer: peerIdOf(key.publicKey),
-    publicKey: base64(key.publicKey),
-    signature: base64(key.sign(bytes)),
+    publicKey: key.publicKey.toBase64(),
+    signature: key.sign(bytes).toBase64(),
   };
   const signed = encoded(`${JSON.stringify(signature, undefined, 1)}\n`);
   await folder.write(NEXT_SIGNATURE_FILE, signed);

@@ -4,7 +4,6 @@
  *   expected outputs + existing files + DIR/.quantd/outputs.json ──▶ checkOutputs ──▶ QD-6001, QD-6002 or nothing
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { OutputRecord, TensorInputs } from '../../../proto/formats/output-records.ts';
 import { remedies } from '../../../proto/remedy.ts';
@@ -101,7 +100,7 @@ export async function findOutputs(
       if (!isSealed && isOfOtherVersion(record, ports)) continue;
       const layout = { header: found.header, fileBytes: found.gguf.fileBytes };
       const id = journalOutput(ports.sha256, await there.readJournal());
-      if (id !== undefined && hex(id) === hex(copyId(ports.sha256, { layout })))
+      if (id !== undefined && id.toHex() === copyId(ports.sha256, { layout }).toHex())
         throw conflict(file, 'it was written by retouch, split or merge');
       existing.push({ output, gguf: found.gguf, isSealed, record });
     } finally {

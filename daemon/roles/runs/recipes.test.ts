@@ -14,7 +14,6 @@ import { openSource, openSourceFile } from '../../adapters/disk/source/source-di
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { parseToml } from '../../adapters/text/toml.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
 import { canonicalRecipe } from '../../core/recipe/canonical.ts';
@@ -86,7 +85,7 @@ test('the recipe for a type gives a header byte-identical to that of --type', as
 
 /** Of each output its file and everything in front of its tensors' bytes, types included. */
 const headersOf = (model: DescribedSource, recipe: Recipe) =>
-  plansOf(model, recipe).map(({ file, layout }) => [file, hex(sha256(layout.header))]);
+  plansOf(model, recipe).map(({ file, layout }) => [file, sha256(layout.header).toHex()]);
 
 function attempt<T>(work: () => T): T | string {
   try {

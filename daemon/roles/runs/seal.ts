@@ -6,7 +6,6 @@
 
 import type { EventOf, PeerWork, RunEvent } from '../../../proto/events/events.ts';
 import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { OutputRequest, Plan } from '../../core/plan/plan.ts';
 import type { Guests } from '../guests/offloading.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
@@ -201,7 +200,7 @@ function listRemote(opened: OpenedAssemblers): RemoteOutputsRecord['outputs'] {
   return opened.remotes().map(({ remote }) => {
     const { output, sha256, peer, name, path } = remote;
     const { file, id, layout } = output;
-    return { file, bytes: layout.fileBytes, sha256, id: hex(id), machine: name, peer, path };
+    return { file, bytes: layout.fileBytes, sha256, id: id.toHex(), machine: name, peer, path };
   });
 }
 

@@ -9,7 +9,7 @@
 import type { TensorInputs } from '../../../proto/formats/output-records.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
-import { type Field, hex, runId } from '../../core/ids/unit-id.ts';
+import { type Field, runId } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { tokenEmbedding } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
@@ -118,7 +118,7 @@ export function digestValues(
   const text = JSON.stringify(values, (key, value: unknown) => {
     if (key === 'file' && typeof value === 'string') return digests.get(value);
     if (!ArrayBuffer.isView(value)) return typeof value === 'bigint' ? String(value) : value;
-    return hex(sha256(new Uint8Array(value.buffer, value.byteOffset, value.byteLength)));
+    return sha256(new Uint8Array(value.buffer, value.byteOffset, value.byteLength)).toHex();
   });
   return runId(sha256, [text]);
 }

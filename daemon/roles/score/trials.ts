@@ -5,7 +5,7 @@
  */
 
 import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
-import { hex, runId } from '../../core/ids/unit-id.ts';
+import { runId } from '../../core/ids/unit-id.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { partsOf, shortId } from '../../core/plan/kept-blocks.ts';
@@ -128,7 +128,7 @@ function createAssembler(
     verify: async () => [],
     seal: async () => {
       assembler.isSealed = true;
-      return hex(output.id);
+      return output.id.toHex();
     },
   } satisfies OutputAssembler;
   return assembler;
@@ -140,7 +140,7 @@ function toSource(output: PlannedOutput, blocks: ScratchBlocks, parts: ScratchPa
   return {
     named: file,
     list: async () => [{ file, bytes: layout.fileBytes }],
-    digest: async () => hex(output.id),
+    digest: async () => output.id.toHex(),
     read: async (_, offset, into) => {
       // A reader of the header reads beyond its end.
       if (offset < layout.dataStart)

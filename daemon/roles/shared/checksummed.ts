@@ -1,6 +1,6 @@
 /** The format of every stored intermediate result: the checksum of a body, then the body. */
 
-import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { checksum } from '../../util/checksum.ts';
 
@@ -16,7 +16,7 @@ export function addChecksum(parts: readonly Uint8Array[]): Uint8Array {
 
 /** In hex, as the file states it. */
 export function statedChecksum(file: Uint8Array): string {
-  return hex(file.subarray(0, DIGEST_BYTES));
+  return file.subarray(0, DIGEST_BYTES).toHex();
 }
 
 /** Undefined if the file is missing or damaged. */
@@ -35,5 +35,5 @@ export async function isIntact(
   body: Uint8Array,
   hashes: Hashes,
 ): Promise<boolean> {
-  return hex(await hashes.checksum(body)) === statedChecksum(head);
+  return (await hashes.checksum(body)).toHex() === statedChecksum(head);
 }

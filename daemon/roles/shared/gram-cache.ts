@@ -1,6 +1,5 @@
 /** Caches the Gram matrices of recent tasks, which the next ones are likely to share. */
 
-import { hex } from '../../core/ids/unit-id.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import type { Task } from '../../core/plan/plan.ts';
@@ -35,7 +34,7 @@ export class GramCache {
   }
 
   #get(digest: Uint8Array, bytes: number): Promise<Uint8Array> {
-    const key = hex(digest);
+    const key = digest.toHex();
     const values = this.#known.get(key)?.values ?? this.#load(digest, bytes);
     this.#known.delete(key);
     let others = 0;

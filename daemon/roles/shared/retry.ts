@@ -1,6 +1,5 @@
 /** Repeats a pull that may fail because of a broken connection or a busy machine. */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, Kernels, Network } from '../../ports/index.ts';
 import { allocateUncleared } from '../../util/allocate.ts';
@@ -46,7 +45,7 @@ export async function pullChecked(
     if (blob.bytes > 0 && blob.bytes <= FRAGMENT_BYTES)
       return await network.pull(sources, blob, into, { signal, digests: [digest] });
     await network.pull(sources, blob, into, { signal });
-    if (hex(await kernels.sha256(into)) === hex(digest)) return;
+    if ((await kernels.sha256(into)).toHex() === digest.toHex()) return;
     throw new Error(`the ${blob.kind} does not match its digest`);
   };
   await retry(pull, clock, signal, patience);

@@ -2,7 +2,6 @@
 
 import { expect, test } from 'vitest';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { AssignResult } from '../../../proto/peer/peer-messages.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { hashResult, signedDelivery } from '../../core/spread/assignment.ts';
@@ -25,7 +24,7 @@ function sign(lengths: Partial<AssignResult>): AssignResult {
 function check(result: AssignResult): void {
   checkGuestResult({ id: 'run', work: { extents: 1024 } }, 'peer', result, {
     sha256,
-    isSigned: (_, message, signature) => hex(sha256(message)) === hex(signature),
+    isSigned: (_, message, signature) => sha256(message).toHex() === signature.toHex(),
   });
 }
 

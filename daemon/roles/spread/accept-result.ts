@@ -4,7 +4,6 @@
  *   the parties' results + the verdict ──▶ a Comparison for each guest ──▶ the ledger, and the release
  */
 
-import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { AssignResult, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison, Signed } from '../../../proto/reports/guests.ts';
@@ -96,6 +95,6 @@ function toSigned(
   const units = made.map(({ unit }): [string, string] => [unit, digest]);
   const own = owner === undefined ? guestAccess?.guestNetwork : undefined;
   if (own === undefined)
-    return { peer, units, signature: base64(result.signature), invite: owner, credit };
-  return { peer: own.network.self, units, signature: base64(own.sign(attestedBytes(made))) };
+    return { peer, units, signature: result.signature.toBase64(), invite: owner, credit };
+  return { peer: own.network.self, units, signature: own.sign(attestedBytes(made)).toBase64() };
 }

@@ -7,7 +7,6 @@
  */
 
 import type { Assignment } from '../../../proto/assignment.ts';
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import type {
   Assign,
@@ -258,7 +257,7 @@ export class Builder {
     const digest = sha256(bytes);
     await folder.write(DELIVERY_FILE, bytes);
     const result = {
-      delivery: hex(digest),
+      delivery: digest.toHex(),
       deliveryBytes: bytes.length,
       attestations: made.attestations.sha256,
       attestationsBytes: made.attestations.bytes,

@@ -7,7 +7,6 @@
  * source, and each file must then have the digest that was delivered.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { Delivery } from '../../../proto/formats/spread-record.ts';
@@ -124,7 +123,7 @@ async function collectMatrix(
     throw new Rejected(`its imatrix has ${imatrix.bytes} bytes, too many for this model`);
   const file = matrixName(described.name);
   const there = await ports.openFolder(outDir).read(file);
-  const isThere = there && hex(await ports.kernels.sha256(there)) === imatrix.sha256;
+  const isThere = there && (await ports.kernels.sha256(there)).toHex() === imatrix.sha256;
   const bytes = isThere ? there : await senders.read(wholeFile(imatrix));
   const open = async () => ({
     bytes: bytes.length,

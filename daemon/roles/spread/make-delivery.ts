@@ -2,7 +2,6 @@
 
 import type { SpreadRequest } from '../../../proto/assignment.ts';
 import { type Delivery, delivery as deliverySchema } from '../../../proto/formats/spread-record.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { readExtentJournal } from '../../core/plan/extent-journal.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
@@ -67,7 +66,7 @@ async function describeDelivery(
   const perplexity = findEvent(result, 'perplexity');
   const recipe = request.kind === 'quantize' ? request.recipe : undefined;
   const lines = (await ports.openFolder(spec.outDir).read(ATTESTATIONS_FILE)) ?? new Uint8Array();
-  const attestations = { bytes: lines.length, sha256: hex(await ports.kernels.sha256(lines)) };
+  const attestations = { bytes: lines.length, sha256: (await ports.kernels.sha256(lines)).toHex() };
   const named = [...outputs, { ...attestations, file: ATTESTATIONS_FILE }];
   const files = Object.fromEntries([
     ...named.map(({ sha256, file }) => [sha256, `${spec.outDir}/${file}`]),
@@ -104,7 +103,7 @@ async function readExtentDigests({ spec, ports }: Run, plan: Plan): Promise<Map<
       const sorted = [...journal.extents].sort(([a], [b]) => a - b);
       digests.set(
         file,
-        sorted.map(([, digest]) => hex(digest)),
+        sorted.map(([, digest]) => digest.toHex()),
       );
     }
   } finally {

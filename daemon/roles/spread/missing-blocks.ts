@@ -6,7 +6,6 @@
  * Either way, only bytes with the delivered digest are written.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Delivery } from '../../../proto/formats/spread-record.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Task } from '../../core/plan/plan.ts';
@@ -45,7 +44,7 @@ export function holdsExtent(
   extent: OutputExtentIndex,
 ): boolean {
   const digest = assembler.heldDigest(extent);
-  return digest !== undefined && hex(digest) === delivered.extents[extent];
+  return digest !== undefined && digest.toHex() === delivered.extents[extent];
 }
 
 export class MissingBlocks {
@@ -119,7 +118,7 @@ export class MissingBlocks {
     if (wanted.length === 0) return;
     await runner.run(task, wanted, source, signal, async (made) => {
       for (const { bytes, digest } of made) {
-        const part = this.#parts.get(keyOf(hex(digest), bytes.length));
+        const part = this.#parts.get(keyOf(digest.toHex(), bytes.length));
         if (part !== undefined) await this.#write(part, bytes);
       }
     });

@@ -1,6 +1,5 @@
 /** Reads the files of a result from the machines that have it, and checks every byte against a confirmed digest. */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import { reasonOf } from '../../../proto/fault.ts';
 import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -127,7 +126,7 @@ export class Senders {
         this.failures.set(machine.peer, { why: reasonOf(error), isWrong: false });
       return undefined;
     }
-    if (hex(await kernels.sha256(bytes)) === sha256) return bytes;
+    if ((await kernels.sha256(bytes)).toHex() === sha256) return bytes;
     this.failures.set(machine.peer, { why: 'sent other bytes than it had signed', isWrong: true });
     return undefined;
   }

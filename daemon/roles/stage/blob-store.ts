@@ -5,7 +5,7 @@
  */
 
 import type { StateBlob, SumsBlob } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, FragmentStore } from '../../ports/index.ts';
 import { allocateUncleared } from '../../util/allocate.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
@@ -82,7 +82,9 @@ export class BlobStore {
   }
 
   #key(blob: KeptBlob): string {
-    const name = blob.kind === 'state' ? `${blob.boundary}/${blob.chunk}` : hex(blob.digest);
-    return hex(this.#ports.sha256(new TextEncoder().encode(`${blob.run}/${name}/${blob.bytes}`)));
+    const name = blob.kind === 'state' ? `${blob.boundary}/${blob.chunk}` : blob.digest.toHex();
+    return this.#ports
+      .sha256(new TextEncoder().encode(`${blob.run}/${name}/${blob.bytes}`))
+      .toHex();
   }
 }

@@ -8,7 +8,7 @@
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { DIGEST_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { FragmentStore } from '../../ports/index.ts';
@@ -123,7 +123,9 @@ export class BegunGroups {
     }
     const digest = this.#digest(chunks, boundary, [...states.values()]);
     // Ignore a checkpoint for other chunks, or one torn by a power cut.
-    return hex(digest) === hex(head.subarray(BOUNDARY_BYTES)) ? { boundary, states } : undefined;
+    return digest.toHex() === head.subarray(BOUNDARY_BYTES).toHex()
+      ? { boundary, states }
+      : undefined;
   }
 
   #digest(chunks: readonly number[], boundary: number, states: readonly Uint8Array[]): Uint8Array {
@@ -132,6 +134,6 @@ export class BegunGroups {
   }
 
   #key(group: number): string {
-    return hex(this.#ports.sha256(new TextEncoder().encode(`begun/${group % GROUPS_MAX}`)));
+    return this.#ports.sha256(new TextEncoder().encode(`begun/${group % GROUPS_MAX}`)).toHex();
   }
 }

@@ -12,7 +12,7 @@ import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
-import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { type GramSpan, REFINING, splitGram } from '../../core/importance/gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
@@ -153,7 +153,7 @@ export async function writeGram(
     try {
       signal.throwIfAborted();
       const squares = await finishSpans(spans, kernels);
-      const digest = hex(await kernels.sha256(squares));
+      const digest = (await kernels.sha256(squares)).toHex();
       // Equal matrices would collide in one temporary file.
       if (written.has(digest)) return digest;
       written.add(digest);
@@ -207,11 +207,12 @@ export function gramStoreOf(
   const fetch: GramStore['fetch'] = async (digest, signal) =>
     await remote?.fetch(digest, (bytes) => files.write(digest, bytes), signal);
   const cache = new GramCache(async (digest) => {
-    const bytes = await files.read(hex(digest));
-    if (bytes !== undefined && hex(await kernels.sha256(bytes)) === hex(digest)) return bytes;
+    const bytes = await files.read(digest.toHex());
+    if (bytes !== undefined && (await kernels.sha256(bytes)).toHex() === digest.toHex())
+      return bytes;
     // So the same command measures them again.
     await files.remove(GRAM_INDEX);
-    await files.remove(hex(digest));
+    await files.remove(digest.toHex());
     throw new FaultError(systemFaults.gone, {
       why: 'the stored Gram matrices are missing or damaged',
     });

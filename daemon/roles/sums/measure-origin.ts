@@ -9,7 +9,7 @@
  */
 
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
-import { type Field, hex, runId } from '../../core/ids/unit-id.ts';
+import { type Field, runId } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey, piecesByFile } from '../../core/plan/file-segments.ts';
 import type { DurableFiles, Network, Source } from '../../ports/index.ts';
 import { FileChains } from '../proof/file-chains.ts';
@@ -118,7 +118,7 @@ interface Recorded {
  */
 async function openRecords(wanted: MeasuredPieces, ports: MeasureOriginPorts): Promise<Recorded> {
   const { sha256, clock } = ports;
-  const nameFile = hex(sha256(new TextEncoder().encode('name of the run')));
+  const nameFile = sha256(new TextEncoder().encode('name of the run')).toHex();
   const files = await recordFiles(wanted.id, ports);
   const before = await files.list();
   if (before.length > 0) {

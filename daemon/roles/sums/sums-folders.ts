@@ -5,7 +5,7 @@
  */
 
 import type { RunEvent } from '../../../proto/events/events.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFolders } from '../../ports/index.ts';
 
 interface MeasurementNames {
@@ -21,7 +21,7 @@ export function sumsId({ inputs, arithmetic }: MeasurementNames): string {
 
 /** The folder of the records of what was downloaded for these sums. */
 export function recordsId(sha256: Sha256, id: string): string {
-  return hex(sha256(new TextEncoder().encode(`pieces of ${id}`)));
+  return sha256(new TextEncoder().encode(`pieces of ${id}`)).toHex();
 }
 
 export async function dropOtherSums(

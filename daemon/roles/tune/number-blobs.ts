@@ -1,6 +1,5 @@
 /** Offers arrays of binary32 numbers to one other machine, and pulls those that it offers. Digests name them. */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { BlobName, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, Kernels, Network } from '../../ports/index.ts';
 import { partOf } from '../shared/machines.ts';
@@ -34,7 +33,7 @@ export class NumberBlobs {
     const bytes = new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);
     const digest = await this.#ports.kernels.sha256(bytes);
     signal.throwIfAborted();
-    const offered = { name: hex(digest), bytes };
+    const offered = { name: digest.toHex(), bytes };
     this.#offered.add(offered);
     signal.addEventListener('abort', () => this.#offered.delete(offered), { once: true });
     return digest;
@@ -51,7 +50,7 @@ export class NumberBlobs {
 
   #find(blob: BlobName): Uint8Array | undefined {
     if (blob.kind !== 'numbers' || blob.run !== this.#run) return undefined;
-    const wanted = hex(blob.digest);
+    const wanted = blob.digest.toHex();
     return [...this.#offered].find(({ name }) => name === wanted)?.bytes;
   }
 }

@@ -9,7 +9,6 @@ import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE } from '../../../proto/formats/lockfile.ts';
 import { MODEL_PLACEHOLDER, type Publishing } from '../../../proto/requests/publishing.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { Digests } from '../../core/release/plan-commit.ts';
 import { type Entry, listEntries } from '../../core/release/update/change-types.ts';
 import { describeHeaders } from '../inputs/open-layout.ts';
@@ -83,7 +82,7 @@ async function checkEarly(
   const own = local && (await readWhole(local, LOCK_FILE, LOCK_BYTES_MAX, []));
   const seen = await readSeen(outDir, target, ports);
   // A crash may have come between the commit and its record. A folder without its lockfile continues nothing.
-  const isPublished = own !== undefined && hex(ports.sha256(own)) === hub?.lockDigest;
+  const isPublished = own !== undefined && ports.sha256(own).toHex() === hub?.lockDigest;
   const lock = isPublished ? hub?.lockDigest : own && seen.lock;
   if (isPublished && !dryRun && seen.lock !== lock)
     await writeSeen(outDir, target, { lock }, ports);

@@ -13,7 +13,6 @@ import {
 } from '../../../proto/formats/lockfile.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { UpdateRequest } from '../../../proto/requests/requests.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import {
   CARD_BYTES_MAX,
   CARD_FILE,
@@ -86,7 +85,7 @@ export async function openBase(
   const seen = target ? await readSeen(outDir, target, ports) : {};
   const hub = place.hub && { ...place.hub, staged: seen.staged };
   const own = local && (await readWhole(local, LOCK_FILE, LOCK_BYTES_MAX, []));
-  const [here, there] = [own && hex(ports.sha256(own)), hub?.lockDigest];
+  const [here, there] = [own && ports.sha256(own).toHex(), hub?.lockDigest];
   // Batches that were interrupted before their commit start again, since their lockfile lacks the later types.
   const isReplaceable = here === undefined || here === seen.lock || (seen.staged && !isLaterBatch);
   const isBehind = there !== undefined && there !== here && Boolean(isReplaceable);
@@ -205,7 +204,7 @@ async function download(
   );
   for (const { file, bytes, sha256 } of files) {
     const content = await readSome(documents, file, bytes);
-    if (hex(ports.sha256(content)) !== sha256 && file !== CARD_FILE)
+    if (ports.sha256(content).toHex() !== sha256 && file !== CARD_FILE)
       throw new FaultError(releaseFaults.wrongDigest, { file, why: `in ${target.repository}` });
     await folder.write(file, content);
     progress.add(bytes);

@@ -6,7 +6,6 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type RebuildPaths, textsOf } from '../../core/release/rebuild.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
@@ -64,7 +63,7 @@ async function compareFile(
     throw other(wanted.file, 'it is missing');
   });
   await found.close();
-  const digest = hex(await kernels.sha256File(path, drain));
+  const digest = (await kernels.sha256File(path, drain)).toHex();
   if (digest !== wanted.sha256) throw other(wanted.file, bothText(digest, wanted.sha256));
 }
 

@@ -18,7 +18,6 @@ import {
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { ReproduceRequest } from '../../../proto/requests/release-requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { signClaim, statementOf } from '../../core/release/claims.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
@@ -90,7 +89,7 @@ export async function reproduce(
   for (const maker of makers) tell(checkContracts(maker, ports));
   // The version that has made the tensors is the one that can make them again.
   const [maker = lockFile] = makers;
-  const id = hex(ports.sha256(new TextEncoder().encode(canonicalJson(lock))));
+  const id = ports.sha256(new TextEncoder().encode(canonicalJson(lock))).toHex();
   const parent = request.directory ?? `${folder.path}/..`;
   const beside = `${parent}/.quantd-reproduce-${id.slice(0, ID_DIGITS)}`;
   const downloads = `${request.out ?? beside}/${DOWNLOADS_FOLDER}`;

@@ -7,7 +7,6 @@
 import type { SpotReport } from '../../../proto/events/verify.ts';
 import { rowBytes } from '../../core/gguf/block-types.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Placement, Plan, Task } from '../../core/plan/plan.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
@@ -113,7 +112,7 @@ function compareAttested(
   { attested }: SpotParts,
 ): Finding[] {
   const signed = attested.get(extents[made.extent]?.unit ?? '');
-  const digest = hex(made.digest);
+  const digest = made.digest.toHex();
   if (signed === undefined || signed.digest === digest) return [];
   const why = `${signed.peer} signed ${signed.digest}, not ${digest}`;
   return [

@@ -8,7 +8,7 @@ import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import { ggufFaults } from '../../core/gguf/faults.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import type { GgufFile } from '../../core/gguf/reader.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty } from '../../core/release/findings.ts';
 import type { ReleaseFile as ListedFile } from '../../core/release/read-lock.ts';
@@ -191,7 +191,7 @@ class Checking {
             onPieces,
             needsDigest: ({ kind }) => wanted !== undefined || kind === 'padding',
           });
-    const sha256 = hex(digest);
+    const sha256 = digest.toHex();
     if (!isReported) this.#compareWhole(sha256);
     return sha256;
   }

@@ -7,7 +7,7 @@
 import { FRAGMENT_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
 import { differsFromEarlier } from '../../../proto/source-changed.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
 import { contains, endOf } from '../../core/run/byte-ranges.ts';
 import type { Segment } from '../../core/run/segments.ts';
@@ -179,7 +179,7 @@ export class PooledReader implements PooledWeights {
       const found = await hasher.sha256(
         into.subarray(at * FRAGMENT_BYTES, (at + 1) * FRAGMENT_BYTES),
       );
-      if (hex(found) !== hex(fragment)) throw differsFromEarlier({ file, offset, bytes });
+      if (found.toHex() !== fragment.toHex()) throw differsFromEarlier({ file, offset, bytes });
     }
     return into.subarray(start, end);
   }

@@ -1,7 +1,7 @@
 /** Stores what a run in several windows needs to resume, besides the results of its passes. */
 
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { OutputRequest } from '../../core/plan/plan.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
@@ -79,7 +79,9 @@ export class WindowState {
   }
 
   #outputsKey(outputs: OutputFiles): string {
-    return String(outputs.map(({ file, layout }) => `${file} ${hex(this.#sha256(layout.header))}`));
+    return String(
+      outputs.map(({ file, layout }) => `${file} ${this.#sha256(layout.header).toHex()}`),
+    );
   }
 }
 

@@ -10,7 +10,6 @@
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
@@ -89,7 +88,7 @@ export class FetchedWeights {
     const recorded = new Uint8Array(own.length);
     const blob = { kind: 'layer-fragments', run, layer, bytes: recorded.length } as const;
     await retry(() => network.pull([coordinator], blob, recorded, { signal }), clock, signal);
-    if (hex(recorded) !== hex(own))
+    if (recorded.toHex() !== own.toHex())
       throw new Error('the run recorded different bytes for these weights');
   }
 }

@@ -8,7 +8,7 @@
 
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import type { KeptSums, RunId } from '../../../proto/peer/peer-messages.ts';
-import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { encodeFinishedSums } from '../../core/importance/finished-sums.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { Statistic } from '../../core/models/forward.ts';
@@ -98,7 +98,7 @@ export class HomeSums {
       const entries = await writeGram({ statistics, bytes }, files, this.#ports, signal);
       const rest = encodeFinishedSums(statistics, bytes, entries);
       const digest = await kernels.sha256(rest);
-      await store.put(this.#folder, hex(digest), rest);
+      await store.put(this.#folder, digest.toHex(), rest);
       return digest;
     });
   }

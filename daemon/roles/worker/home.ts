@@ -7,7 +7,6 @@
  * next: pass/homes.ts, the other end.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { LeasedTask, RunId } from '../../../proto/peer/peer-messages.ts';
 import { partsOf } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
@@ -51,14 +50,14 @@ export class Home {
   }
 
   async markChecked(key: string, piece: Uint8Array): Promise<void> {
-    this.checked.set(key, hex(await this.#kernels.checksum(piece)));
+    this.checked.set(key, (await this.#kernels.checksum(piece)).toHex());
   }
 
   /** Whether the piece was checked before and has not changed, which is quicker to tell than its digests. */
   async readChecked(key: string, into: Uint8Array): Promise<boolean> {
     const known = this.checked.get(key);
     if (known === undefined || !(await this.#store.read(this.run, key, into))) return false;
-    return hex(await this.#kernels.checksum(into)) === known;
+    return (await this.#kernels.checksum(into)).toHex() === known;
   }
 
   /** Never rejects: a pass pulls the blocks that did not fit on the disk. */

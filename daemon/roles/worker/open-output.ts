@@ -6,7 +6,6 @@
  * It is open as long as the call `assemble` lasts. The file stays on the disk. Read next: outputs/assembler.ts.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type {
   Assemble,
   Confirm,
@@ -196,7 +195,8 @@ export class OpenOutput {
     const place = extent === undefined ? undefined : this.#output?.extents[extent];
     if (extent === undefined || place === undefined) return false;
     if (write.isUnverified && download === undefined) throw new Error('it names no download');
-    if (hex(assembler.heldDigest(extent) ?? new Uint8Array()) === hex(write.digest)) return true;
+    if ((assembler.heldDigest(extent) ?? new Uint8Array()).toHex() === write.digest.toHex())
+      return true;
     if (this.#sealing !== undefined) throw new Error('the output is sealed with different bytes');
     assembler.forget([extent]);
     const giveBack = await memory.take(place.bytes);
@@ -222,7 +222,7 @@ export class OpenOutput {
       // It takes a moment to connect to a worker whose addresses have just arrived.
       else if (!network.peers().some(({ peer }) => peer === from)) throw new Error('it is offline');
       else await network.pull([from], blob, into, { signal });
-      if (hex(await kernels.sha256(into)) !== hex(digest))
+      if ((await kernels.sha256(into)).toHex() !== digest.toHex())
         throw new Error('it sent different bytes');
     };
     await retry(pull, clock, signal, PULL_TRIES);

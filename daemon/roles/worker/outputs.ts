@@ -4,7 +4,6 @@
  *   assemble ──▶ OpenOutput ◀── write, invalidate, confirm, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Assemble, Close, OutputPlace, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HeldOutputs, Methods, OfferedDisk, Work } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
@@ -38,7 +37,7 @@ export class Outputs {
     assemble: {
       most: 64,
       name: ({ output, id, arithmetic, download }) =>
-        `${keyOf(output)} ${hex(id)} ${arithmetic} ${download}`,
+        `${keyOf(output)} ${id.toHex()} ${arithmetic} ${download}`,
       run: (work) => this.#assemble(work),
     },
     write: { most: 8192, run: (work) => this.#of(work.caller, work.request).write(work) },

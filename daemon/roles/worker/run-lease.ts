@@ -4,7 +4,6 @@
  *   lease ──▶ memory ──▶ source (own store, else pulled or downloaded) ──▶ TaskRunner ──▶ answer ──▶ released
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type {
   Lease,
   LeasedTask,
@@ -72,7 +71,9 @@ export async function runLease(
 ): Promise<void> {
   const { request: lease, signal } = work;
   const tasks = readLease(lease, ports.sha256);
-  const inline = new Map(lease.inline?.vectors.map((bytes) => [hex(ports.sha256(bytes)), bytes]));
+  const inline = new Map(
+    lease.inline?.vectors.map((bytes) => [ports.sha256(bytes).toHex(), bytes]),
+  );
   const giveBack = await ports.memory.take(tasks.reduce((sum, task) => sum + task.memoryBytes, 0));
   const context = { lease, inline, run, ports, signal };
   const computing = lease.tasks.flatMap((leased, at) =>
@@ -141,7 +142,7 @@ async function readAtHome(
 async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContext): Promise<Task> {
   const load = async (count: number, digest: Uint8Array | undefined) => {
     if (digest === undefined) return undefined;
-    const bytes = inline.get(hex(digest));
+    const bytes = inline.get(digest.toHex());
     if (bytes?.length === count * Float32Array.BYTES_PER_ELEMENT)
       return { digest, values: new Float32Array(new Uint8Array(bytes).buffer) };
     return { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
@@ -165,8 +166,8 @@ async function gramOf(
   ports: LeasePorts,
 ): Promise<Uint8Array> {
   const own = allocateUncleared(bytes);
-  const isHere = await ports.store.read(run, hex(digest), own);
-  if (isHere && hex(await ports.kernels.sha256(own)) === hex(digest)) return own;
+  const isHere = await ports.store.read(run, digest.toHex(), own);
+  if (isHere && (await ports.kernels.sha256(own)).toHex() === digest.toHex()) return own;
   const blob = { kind: 'importance', run, digest, bytes } as const;
   return await pullChecked(ports, sources, blob, digest, over.signal);
 }
@@ -185,13 +186,13 @@ function numbersOf(
   } as const;
   const pull = async () =>
     new Float32Array((await pullChecked(ports, sources, blob, digest, over.signal)).buffer);
-  const known = weights.get(hex(digest));
+  const known = weights.get(digest.toHex());
   if (known !== undefined) return known.values;
   const cached = [...weights.values()].reduce((sum, { bytes }) => sum + bytes, 0);
   if (cached > CACHED_BYTES_MAX) weights.clear();
   const values = pull();
-  weights.set(hex(digest), { bytes: blob.bytes, values });
-  values.catch(() => weights.delete(hex(digest)));
+  weights.set(digest.toHex(), { bytes: blob.bytes, values });
+  values.catch(() => weights.delete(digest.toHex()));
   return values;
 }
 

@@ -8,7 +8,7 @@
  */
 
 import type { BlobName } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { journalOutput } from '../../core/plan/extent-journal.ts';
 import type { Clock, HeldOutputs, OutputDirectory, OutputFile } from '../../ports/index.ts';
 import type { ReleaseFolders } from './release-folders.ts';
@@ -46,7 +46,7 @@ export class SealedOutputs {
 
   /** Undefined if there is no such sealed output here, or the blob is outside of it. */
   async read(blob: OutputBlob, offset: number, bytes: number): Promise<Uint8Array | undefined> {
-    const key = `${blob.run}/${hex(blob.id)}`;
+    const key = `${blob.run}/${blob.id.toHex()}`;
     const entry = this.#open.get(key) ?? this.#begin(key, blob);
     entry.users++;
     try {
@@ -76,7 +76,7 @@ export class SealedOutputs {
 
   #begin(key: string, { run, id }: OutputBlob): Entry {
     const forget = (): void => void this.#open.delete(key);
-    const opened = this.#find(run, hex(id)).then(
+    const opened = this.#find(run, id.toHex()).then(
       (found) => {
         // The output may appear later.
         if (found === undefined) forget();
@@ -124,7 +124,7 @@ export class SealedOutputs {
     try {
       if (file.state === 'sealed') {
         const found = journalOutput(this.#parts.sha256, await file.readJournal());
-        if (found !== undefined && hex(found) === id) return file;
+        if (found !== undefined && found.toHex() === id) return file;
       }
     } catch (error) {
       await file.close();

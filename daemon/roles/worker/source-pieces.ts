@@ -12,7 +12,7 @@ import {
   type RunId,
   type SourcePiece,
 } from '../../../proto/peer/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { Clock, FragmentStore, Kernels, Network } from '../../ports/index.ts';
@@ -106,7 +106,7 @@ export async function readStored(
 ): Promise<boolean> {
   const isRight = async (fragment: Uint8Array, index: number): Promise<boolean> => {
     const part = into.subarray(index * FRAGMENT_BYTES, (index + 1) * FRAGMENT_BYTES);
-    return hex(await kernels.sha256(part)) === hex(fragment);
+    return (await kernels.sha256(part)).toHex() === fragment.toHex();
   };
   const isHere = await store.read(folder, fragmentKey(sha256, piece), into);
   return isHere && (await Promise.all(piece.fragments.map(isRight))).every(Boolean);

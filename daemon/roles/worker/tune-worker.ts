@@ -4,7 +4,6 @@
  * It keeps nothing that the coordinator could not send again, so losing this machine costs at most one step.
  */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import type { PeerId, RunId, TuneLayers, TunePass } from '../../../proto/peer/peer-messages.ts';
 import type { HelpView } from '../../../proto/reports/status.ts';
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
@@ -113,7 +112,7 @@ export class TuneWorker {
       const { activations, factors } = await passed.backward(gradient);
       return await answer(joinFloats([activations, factors]));
     }
-    const name = hex(request.factors);
+    const name = request.factors.toHex();
     const factors =
       held.factors?.name === name
         ? held.factors.values

@@ -6,7 +6,7 @@
  * What the calls of a run share stays in memory until the last of them has ended.
  */
 
-import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type {
   BlobName,
   Download,
@@ -326,7 +326,7 @@ export class Worker {
     bytes: number,
   ): Promise<Uint8Array | undefined> {
     const into = new Uint8Array(bytes);
-    const isHere = await this.#ports.store.readPart(folder, hex(digest), offset, into);
+    const isHere = await this.#ports.store.readPart(folder, digest.toHex(), offset, into);
     return isHere ? into : undefined;
   }
 

@@ -7,7 +7,7 @@
 
 import { decodeText, encodingHint } from '../../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../../proto/fault.ts';
-import { hex, type Sha256 } from '../../ids/unit-id.ts';
+import type { Sha256 } from '../../ids/unit-id.ts';
 import { releaseFaults } from '../faults.ts';
 import { makeFaults } from '../make-faults.ts';
 
@@ -65,7 +65,7 @@ export function joinCard({ head, above, section, below }: CardParts): string {
 /** The same for any repository, and whatever an editor does to trailing whitespace. */
 export function sectionDigest(section: string, sha256: Sha256): string {
   const lines = section.replace(REPOSITORY, ANY_REPOSITORY).split('\n');
-  return hex(sha256(new TextEncoder().encode(lines.map((line) => line.trimEnd()).join('\n'))));
+  return sha256(new TextEncoder().encode(lines.map((line) => line.trimEnd()).join('\n'))).toHex();
 }
 
 /** @throws FaultError otherCard */

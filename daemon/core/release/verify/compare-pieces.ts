@@ -9,7 +9,7 @@
 import type { LockedOutput } from '../../../../proto/formats/lockfile.ts';
 import type { PlacedTensor } from '../../gguf/layout.ts';
 import type { GgufFile } from '../../gguf/reader.ts';
-import { hex, type Sha256 } from '../../ids/unit-id.ts';
+import type { Sha256 } from '../../ids/unit-id.ts';
 import { releaseFaults } from '../faults.ts';
 import { type Finding, faulty } from '../findings.ts';
 import { type Piece, piecesOf } from './pieces.ts';
@@ -33,7 +33,7 @@ export function comparePieces(
   sha256: Sha256,
 ): Finding[] {
   return pieces.flatMap((piece, index) => {
-    const found = hex(digests[index] ?? new Uint8Array(0));
+    const found = (digests[index] ?? new Uint8Array(0)).toHex();
     const expected = expectedDigest(piece, wanted, sha256);
     if (expected === undefined || expected === found) return [];
     const { offset: byte, bytes, tensor } = piece;
@@ -64,7 +64,7 @@ function expectedDigest(
   wanted: Wanted | undefined,
   sha256: Sha256,
 ): string | undefined {
-  if (kind === 'padding') return hex(sha256(new Uint8Array(bytes)));
+  if (kind === 'padding') return sha256(new Uint8Array(bytes)).toHex();
   return kind === 'header' ? wanted?.header : wanted?.tensors.get(tensor ?? '');
 }
 

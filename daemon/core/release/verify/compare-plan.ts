@@ -5,7 +5,7 @@
  */
 
 import type { LockedOutput, PureLock } from '../../../../proto/formats/lockfile.ts';
-import { hex, type Sha256 } from '../../ids/unit-id.ts';
+import type { Sha256 } from '../../ids/unit-id.ts';
 import { mergedDigests } from '../../lora/merged-files.ts';
 import type { OutputPlan } from '../../plan/outputs.ts';
 import { releaseFaults } from '../faults.ts';
@@ -25,7 +25,7 @@ export function compareHeaders(
     if (bytes !== layout.fileBytes) {
       return [differs(file, `expected ${layout.fileBytes} bytes, found ${bytes}`)];
     }
-    const isSame = hex(sha256(layout.header)) === header;
+    const isSame = sha256(layout.header).toHex() === header;
     return isSame ? [] : [differs(file, 'its metadata or their order differ')];
   });
 }

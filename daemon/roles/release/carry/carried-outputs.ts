@@ -11,7 +11,6 @@ import type { LockedOutput } from '../../../../proto/formats/lockfile.ts';
 import { alignmentOf, planCopy } from '../../../core/gguf/copy-plan.ts';
 import { type GgufLayout, layoutGguf } from '../../../core/gguf/layout.ts';
 import type { KeyValue } from '../../../core/gguf/metadata.ts';
-import { hex } from '../../../core/ids/unit-id.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
 import { isCompanion } from '../../../core/plan/mmproj.ts';
 import type { OutputOptions } from '../../../core/plan/outputs.ts';
@@ -84,7 +83,7 @@ export class CarriedOutputs {
         : planNewMetadata(old.gguf, ftype, inputs);
       const { tensors } = old.gguf;
       const layout = layoutGguf({ metadata, tensors, alignment: alignmentOf(metadata) });
-      const isChanged = isOutdated || hex(this.#ports.sha256(layout.header)) !== locked.header;
+      const isChanged = isOutdated || this.#ports.sha256(layout.header).toHex() !== locked.header;
       planned.push({ locked, folder, old, metadata, layout, isChanged });
     }
     return planned;
@@ -116,7 +115,7 @@ export class CarriedOutputs {
   ): Promise<void> {
     const { outDir } = this.earlier;
     const start = await readSome(folder, file, layout.dataStart - 1);
-    if (hex(this.#ports.sha256(start)) === hex(this.#ports.sha256(layout.header))) return;
+    if (this.#ports.sha256(start).toHex() === this.#ports.sha256(layout.header).toHex()) return;
     const there = await readHeader(folder, file);
     if (there === undefined) throw new FaultError(updateFaults.otherFile, { file });
     await storeHeader(outDir, old.bytes, this.#ports);

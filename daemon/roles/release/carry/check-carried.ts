@@ -7,7 +7,6 @@
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
 import type { MeasuredKeys } from '../../../../proto/requests/measured-keys.ts';
 import type { QuantizeRequest } from '../../../../proto/requests/requests.ts';
-import { hex } from '../../../core/ids/unit-id.ts';
 import { isCompanion } from '../../../core/plan/mmproj.ts';
 import { findMeasuredKeys, withMeasuredKeys } from '../../../core/release/update/measured-keys.ts';
 import {
@@ -106,7 +105,7 @@ async function whyOtherTokens(
       : 'the tokenizer has changed, and the calibration texts are not here';
   const text = await openCalibration(calibration, whole, ports, drain);
   const isSame =
-    hex(text.calibration.digest) === locked.tokens &&
+    text.calibration.digest.toHex() === locked.tokens &&
     calibration.minExpertTokens === locked.options.minExpertTokens &&
     calibration.processOutput === locked.options.processOutput;
   return isSame ? undefined : 'the calibration has other tokens now';

@@ -3,7 +3,6 @@
 import { FaultError } from '../../../../proto/fault.ts';
 import type { LockedOutput, LockFile } from '../../../../proto/formats/lockfile.ts';
 import { type GgufFile, parseGguf } from '../../../core/gguf/reader.ts';
-import { hex } from '../../../core/ids/unit-id.ts';
 import { rowsOf } from '../../../core/release/card/card-rows.ts';
 import { updateFaults } from '../../../core/release/update/faults.ts';
 import type { ReleaseFolder } from '../../../ports/release.ts';
@@ -94,7 +93,7 @@ export async function readLockedHeader(
     const gguf = bytes === undefined && folder ? await readHeader(folder, file) : undefined;
     if (folder === undefined || gguf === undefined) continue;
     const found = await readSome(folder, file, gguf.dataStart - 1);
-    if (hex(ports.sha256(found)) === locked.header) bytes = found;
+    if (ports.sha256(found).toHex() === locked.header) bytes = found;
   }
   const parsed = bytes && parseGguf(file, locked.bytes, bytes);
   if (bytes !== undefined && parsed?.kind === 'gguf') return { bytes, gguf: parsed.gguf };

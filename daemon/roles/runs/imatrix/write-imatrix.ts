@@ -6,7 +6,6 @@
 
 import type { EventOf } from '../../../../proto/events/events.ts';
 import { FaultError } from '../../../../proto/fault.ts';
-import { hex } from '../../../core/ids/unit-id.ts';
 import { imatrixPieces } from '../../../core/importance/encode-imatrix.ts';
 import {
   hasSigned,
@@ -147,7 +146,7 @@ function digestOf(pieces: Iterable<Uint8Array>, digest: RunningDigest) {
     digest.update(piece);
     bytes += piece.length;
   }
-  return { bytes, sha256: hex(digest.digest()) };
+  return { bytes, sha256: digest.digest().toHex() };
 }
 
 /** The matrix with the file's form, texts and entry for the output matrix; undefined if the file is not an imatrix. */
