@@ -7,7 +7,7 @@
  * own threads.
  */
 
-import { createHash, randomInt } from 'node:crypto';
+import { hash, randomInt } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
@@ -83,10 +83,11 @@ import {
 } from './settings.ts';
 import { Storage } from './upkeep/storage.ts';
 import { Upkeep } from './upkeep/upkeep.ts';
+import { limitIdleBuffers } from './util/buffer-pool.ts';
 import { once } from './util/once.ts';
 import { type Tools, workForOthers } from './work-for-others.ts';
 
-const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+const sha256 = (bytes: Uint8Array): Uint8Array => hash('sha256', bytes, 'buffer');
 const clock: Clock = {
   now: () => performance.now(),
   after: (milliseconds, work) => {
@@ -272,6 +273,7 @@ async function begin(
   notices: readonly string[],
 ): Promise<void> {
   limitHeapGrowth();
+  limitIdleBuffers((settings.ramBytesMax ?? settings.ramBytes) / 8);
   const { kernels, gpu, opened, working, service, overviews, storage } = await openWork(
     settings,
     limits,

@@ -73,6 +73,7 @@ export class RunWork {
     return {
       open: (id) => current().open(id),
       list: () => current().list(),
+      readInto: (...wanted) => current().readInto(...wanted),
       path: (id, name) => current().path(id, name),
     };
   }

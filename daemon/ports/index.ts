@@ -374,6 +374,8 @@ export interface DurableFiles {
 /** Folders of such files, for all measurements or all plans, by id. */
 export interface DurableFolders {
   open(id: string): Promise<DurableFiles>;
+  /** Fills the parts one after the other. Rejects if the file is missing or shorter. */
+  readInto(id: string, name: string, ...parts: Uint8Array[]): Promise<void>;
   /** The path of a file, so that it can be mapped. */
   path(id: string, name: string): string;
   list(): Promise<readonly string[]>;

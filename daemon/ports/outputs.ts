@@ -56,6 +56,8 @@ export interface OutputFile {
   resume(journalBytes: number): Promise<void>;
   /** Starts file and journal again with these bytes, durably. The journal exists before its file does. */
   restart(journal: Uint8Array, header: Uint8Array): Promise<void>;
+  /** Replaces the journal of an unfinished file, atomically and durably. The file must be closed next. */
+  replaceJournal(journal: Uint8Array): Promise<void>;
   /** Truncates an unfinished file to `bytes`, which frees the rest. */
   shorten(bytes: number): Promise<void>;
   write(offset: number, bytes: Uint8Array): Promise<void>;

@@ -269,6 +269,11 @@ class FakeOutput implements OutputFile {
     await this.write(0, header);
     await this.#sync(part, 'sync part');
     await this.#sync(outputs, 'sync output folder');
+    await this.replaceJournal(journal);
+  }
+
+  async replaceJournal(journal: Uint8Array): Promise<void> {
+    const { journals } = this.#disk;
     const log = new DiskFile();
     this.#journal = log;
     await this.#append(log, journal);

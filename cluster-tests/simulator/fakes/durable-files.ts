@@ -52,6 +52,16 @@ export class KeptMeasurements {
         return keptFiles(files, step);
       },
       list: async () => [...this.#kept.keys()],
+      readInto: (id, name, ...parts) =>
+        step('read', () => {
+          let rest = this.#kept.get(id)?.get(name);
+          for (const part of parts) {
+            if (rest === undefined || rest.length < part.length)
+              throw new Error(`${name} is missing or short`);
+            part.set(rest.subarray(0, part.length));
+            rest = rest.subarray(part.length);
+          }
+        }),
       path: (id, name) => `${id}/${name}`,
     };
   }

@@ -6,11 +6,12 @@
 
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { codeOf } from '../../../proto/system-faults.ts';
 import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { rm } from '../system/files.ts';
+import { rm, unlink } from '../system/files.ts';
 import { system } from '../system/system.ts';
-import { namesIn, readAll } from './file-access.ts';
+import { namesIn, readAll, readParts } from './file-access.ts';
 import { isDigest, isResultName, removeResults } from './own-files.ts';
 import { replaceFile } from './whole-file.ts';
 
@@ -27,11 +28,17 @@ export function openDurableFiles(...folders: [...string[], string]): DurableFile
     list: () => namesIn(own),
     read: (name) => readAll(path(name)).catch(() => undefined),
     write: async (name, ...parts) => {
-      // Only these folders are made: if the data directory itself is gone, it must not come back.
-      for (const folder of folders) await mkdir(folder, PRIVATE).catch(() => undefined);
-      await replaceFile(path(name), parts, { mode: 0o600 });
+      const write = (): Promise<void> => replaceFile(path(name), parts, { mode: 0o600 });
+      try {
+        await write();
+      } catch (error) {
+        if (codeOf(error) !== 'ENOENT') throw error;
+        // Only these folders are made: if the data directory itself is gone, it must not come back.
+        for (const folder of folders) await mkdir(folder, PRIVATE).catch(() => undefined);
+        await write();
+      }
     },
-    remove: (name) => rm(path(name), { force: true }),
+    remove: (name) => unlink(path(name)),
     drop: () => removeResults(own),
   };
 }
@@ -55,6 +62,7 @@ export function openDurableFolders(directory: string): DurableFolders {
       list: () => listIn(path(id)),
     }),
     list: async () => (await namesIn(directory)).filter(isDigest),
+    readInto: (id, name, ...parts) => readParts(join(path(id), name), parts),
     path: (id, name) => system.toPortablePath(join(path(id), name)),
   };
 }

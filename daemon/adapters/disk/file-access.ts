@@ -47,18 +47,30 @@ export async function readAll(path: string): Promise<Uint8Array> {
   }
 }
 
+/** Fills the parts with the start of a file. */
+export async function readParts(path: string, parts: readonly Uint8Array[]): Promise<void> {
+  await using file = await open(path, 'r');
+  for (let done = 0, step = nextStep(parts, 0); step.length > 0; step = nextStep(parts, done)) {
+    const { bytesRead } = await file.readv(step, done);
+    if (bytesRead === 0) throw new Error(`${path} ends at byte ${done}`);
+    done += bytesRead;
+  }
+}
+
 /** Appends the parts in large steps. */
 export async function writeAll(file: FileHandle, parts: readonly Uint8Array[]): Promise<void> {
-  for (const part of parts) {
-    for (let done = 0; done < part.length;) {
-      const { bytesWritten } = await file.write(
-        part,
-        done,
-        Math.min(STEP_BYTES_MAX, part.length - done),
-      );
-      done += bytesWritten;
-    }
-  }
+  for (let done = 0, step = nextStep(parts, 0); step.length > 0; step = nextStep(parts, done))
+    done += (await file.writev(step)).bytesWritten;
+}
+
+/** What one system call takes of the parts, after their first `done` bytes. */
+function nextStep(parts: readonly Uint8Array[], done: number): Uint8Array[] {
+  let start = -done;
+  return parts.flatMap((part) => {
+    const some = part.subarray(Math.max(0, -start), Math.max(0, STEP_BYTES_MAX - start));
+    start += part.length;
+    return some.length > 0 ? [some] : [];
+  });
 }
 
 /** Undefined if the file is missing or cannot be examined. */

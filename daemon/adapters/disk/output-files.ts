@@ -209,6 +209,17 @@ class DiskOutput implements OutputFile {
     });
   }
 
+  async replaceJournal(journal: Uint8Array): Promise<void> {
+    await this.#guard(async () => {
+      // Windows may refuse to replace an open file.
+      await this.close();
+      await this.#lock.check();
+      await this.#writeClaim(journal);
+      await rename(this.#paths.claim, this.#journalPath);
+      await system.syncDirectory(dirname(this.#journalPath));
+    });
+  }
+
   async shorten(bytes: number): Promise<void> {
     await this.#guard(() => this.#open().truncate(bytes));
   }
@@ -234,11 +245,7 @@ class DiskOutput implements OutputFile {
     await makeFolder(dirname(this.#journalPath));
     await makeFolder(dirname(this.#final));
     await demandNoForeignPart(this.#paths);
-    const claim = await open(this.#paths.claim, 'w');
-    await writeAll(claim, [journal])
-      .then(() => claim.sync())
-      .finally(() => claim.close());
-    await system.syncDirectory(dirname(this.#journalPath));
+    await this.#writeClaim(journal);
     // The journal goes first: an unfinished file without a journal starts again.
     await rm(this.#journalPath, { force: true });
     await markReplaced(this.#paths, this.#replacedBytes);
@@ -247,6 +254,14 @@ class DiskOutput implements OutputFile {
     await rm(this.#path, { force: true });
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
     return await this.#openParts(this.#path, flags);
+  }
+
+  async #writeClaim(journal: Uint8Array): Promise<void> {
+    const claim = await open(this.#paths.claim, 'w');
+    await writeAll(claim, [journal])
+      .then(() => claim.sync())
+      .finally(() => claim.close());
+    await system.syncDirectory(dirname(this.#journalPath));
   }
 
   async #openParts(path: string, flags: number): Promise<FileHandle> {

@@ -7,6 +7,7 @@
 import { randomUUID } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { writeAll } from './file-access.ts';
@@ -39,7 +40,21 @@ export async function replaceFile(
     await rm(partial, { force: true }).catch(() => undefined);
     throw error;
   }
-  await system.syncDirectory(dirname(path));
+  await syncTogether(dirname(path));
+}
+
+const syncs = new KeyedMutex();
+/** By directory: the sync that has not started yet. */
+const nextSyncs = new Map<string, Promise<void>>();
+
+/** All files that are renamed while their directory is being synced share the next sync. */
+function syncTogether(directory: string): Promise<void> {
+  return nextSyncs.getOrInsertComputed(directory, () =>
+    syncs.take(directory, async () => {
+      nextSyncs.delete(directory);
+      await system.syncDirectory(directory);
+    }),
+  );
 }
 
 /** A path in `directory` that no other writer uses. */

@@ -126,10 +126,8 @@ function factorsOf(
   const inverses = bySet((set) => {
     const length = firstRow === undefined ? channels : tensorRows(producer.shape).rowsPerSlice;
     const values = new Float32Array(length).fill(1);
-    values.set(
-      scales(set).values.map((scale) => 1 / scale),
-      firstRow,
-    );
+    const own = scales(set).values;
+    for (let at = 0; at < own.length; at++) values[(firstRow ?? 0) + at] = 1 / (own[at] ?? 1);
     return values;
   });
   return { scales, inverses };
@@ -149,12 +147,14 @@ function sumOf(weights: Float32Array, channels: number): Float32Array {
 /** @param squares the mean square of each channel */
 function scalesOf(squares: Float32Array): Float32Array {
   const median = squares.toSorted()[squares.length >> 1] ?? 0;
-  if (!(median > 0 && Number.isFinite(median))) return squares.map(() => 1);
-  return squares.map((square) => {
+  const scales = new Float32Array(squares.length).fill(1);
+  if (!(median > 0 && Number.isFinite(median))) return scales;
+  for (let at = 0; at < scales.length; at++) {
     // Unlike Math.pow, square roots round alike on every machine.
-    const scale = Math.sqrt(Math.sqrt(Math.sqrt(square / median)));
-    return Math.min(Math.max(scale, SCALE_MIN), SCALE_MAX);
-  });
+    const scale = Math.sqrt(Math.sqrt(Math.sqrt((squares[at] ?? 0) / median)));
+    scales[at] = Math.min(Math.max(scale, SCALE_MIN), SCALE_MAX);
+  }
+  return scales;
 }
 
 /** What the kernels need to quantize some rows of a matrix whose channels are scaled. */
@@ -172,11 +172,12 @@ export function scaledJob(
     const first = rowStart % down.values.length;
     channelFactors.set(down.values.subarray(first, first + rows), columns);
   }
-  return {
-    channelFactors,
-    importance: importance?.map((weight, at) => {
-      const scale = channelFactors[at] ?? 1;
-      return weight / (scale * scale);
-    }),
-  };
+  if (importance === undefined) return { channelFactors, importance };
+  // A typed array's `map` would put each number on the heap.
+  const scaled = new Float32Array(importance.length);
+  for (let at = 0; at < scaled.length; at++) {
+    const scale = channelFactors[at] ?? 1;
+    scaled[at] = (importance[at] ?? 0) / (scale * scale);
+  }
+  return { channelFactors, importance: scaled };
 }

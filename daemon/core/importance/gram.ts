@@ -36,9 +36,11 @@ const MASSIVE = 1e5;
  */
 export function hasMassiveInput(tensor: string, importance: Float32Array): boolean {
   if (categoryOf(tensor) !== 'down') return false;
-  let [most, small] = [0, 0];
-  for (const weight of importance) most = Math.max(most, weight);
-  for (const weight of importance) if (weight * MASSIVE < most) small++;
+  let most = 0;
+  let small = 0;
+  for (let at = 0; at < importance.length; at++) most = Math.max(most, importance[at] ?? 0);
+  for (let at = 0; at < importance.length; at++)
+    if ((importance[at] ?? 0) * MASSIVE < most) small++;
   return 2 * small > importance.length;
 }
 

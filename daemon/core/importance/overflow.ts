@@ -44,7 +44,8 @@ export function estimatePeak(
     const row = meanSquares.subarray(slice * columns, (slice + 1) * columns);
     for (let first = 0; first < columns; first += BLOCK_COLUMNS) {
       let variance = 0;
-      for (const meanSquare of row.subarray(first, first + BLOCK_COLUMNS)) {
+      for (let at = first; at < Math.min(first + BLOCK_COLUMNS, columns); at++) {
+        const meanSquare = row[at] ?? 0;
         // As if one token had caused the column's whole sum.
         square = Math.max(square, seen * meanSquare);
         variance += meanSquare;

@@ -65,8 +65,9 @@ export function weightsOf({ file, tensor, sums, divisor }: WeightsRequest): Weig
 }
 
 function checkWeights(file: string, tensor: string, values: Float32Array, columns: number): void {
-  const odd = values.findIndex((value) => !(value >= 0 && value < Infinity));
-  if (odd < 0) return;
+  let odd = 0;
+  while ((values[odd] ?? -1) >= 0 && values[odd] !== Infinity) odd++;
+  if (odd === values.length) return;
   const why = `${values[odd]} in column ${odd % columns} of slice ${Math.floor(odd / columns)}`;
   throw new FaultError(importanceFaults.badWeight, { file, tensor, why });
 }

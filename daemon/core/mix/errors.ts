@@ -30,7 +30,9 @@ export function sampleOf(tensor: ModelTensor): RowGroup[] {
 export function weighingOf(importance: Float32Array | undefined, columns: number): ColumnWeights {
   const whole = importance ?? new Float32Array(columns).fill(1);
   const most = OUTLIER_TIMES * (whole.toSorted()[columns >> 1] ?? 0);
-  return { whole, clipped: whole.map((weight) => Math.min(weight, most)) };
+  const clipped = new Float32Array(whole.length);
+  for (let at = 0; at < whole.length; at++) clipped[at] = Math.min(whole[at] ?? 0, most);
+  return { whole, clipped };
 }
 
 export interface ColumnWeights {

@@ -97,6 +97,11 @@ function logOutput(
       await note();
       await output.restart(head, header);
     },
+    replaceJournal: async (replacement) => {
+      journal = journalStart(replacement);
+      if (log.hasOutput(place.directory, place.file)) await note();
+      await output.replaceJournal(replacement);
+    },
     commit: (records) => note().then(() => output.commit(records)),
     seal: () => note().then(() => output.seal()),
   });

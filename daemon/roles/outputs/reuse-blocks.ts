@@ -8,10 +8,16 @@
  * block is in one of the two files, and the next run continues. Read next: find-previous.ts.
  */
 
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import { hasSameKernels } from '../../core/plan/extent-journal.ts';
+import {
+  downloadRecord,
+  hasSameKernels,
+  journalHead,
+  journalRecords,
+} from '../../core/plan/extent-journal.ts';
 import type { PreviousExtent } from '../../core/plan/previous-output.ts';
 import type { Kernels, OutputDirectory, OutputFile } from '../../ports/index.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
@@ -21,6 +27,7 @@ import type { Progress } from '../shared/progress.ts';
 import { Assembler, beginsAgain, COMMIT_BYTES, EXTENTS_AT_A_TIME } from './assembler.ts';
 import { type FoundPrevious, findPrevious, type PreviousFile } from './find-previous.ts';
 import type { Download } from './output-assembler.ts';
+import { equal } from './read-back.ts';
 
 export interface TakeOverPorts {
   readonly directory: OutputDirectory;
@@ -74,6 +81,8 @@ export async function takeOver(
   if (isOwn && isSame(previous.output, output)) return undefined;
   if (previous === undefined && begun === undefined) return undefined;
   if (previous?.isSealed && ports.keepsSealed) return undefined;
+  if (isOwn && begun === undefined && isInPlace(previous, output))
+    return await relabel(output, previous, ports);
   if (previous === undefined || hasSameKernels(previous.output, output)) {
     return await new Succession(output, previous, ports).run();
   }
@@ -81,6 +90,29 @@ export async function takeOver(
   if (previous.isSealed || !isOwn) return undefined;
   ports.onNotice?.(beginsAgain(own.file));
   return await new Succession(output, { ...previous, extents: [] }, ports).run();
+}
+
+/** A draft usually has the header of its output, so only its journal has to change. */
+function isInPlace({ isSealed, output: found }: FoundPrevious, output: MappedOutput): boolean {
+  const hasSameHeader = equal(found.layout.header, output.layout.header);
+  return !isSealed && hasSameHeader && hasSameKernels(found, output);
+}
+
+async function relabel(
+  { file, id, extents, arithmetic, layout }: MappedOutput,
+  previous: FoundPrevious,
+  { directory, sha256, download }: TakeOverPorts,
+): Promise<TakenOver> {
+  const journal = joinBytes([
+    journalHead(sha256, id, extents.length, arithmetic),
+    ...(previous.isUnverified ? [downloadRecord(sha256, download?.id)] : []),
+    journalRecords(sha256, previous.extents),
+  ]);
+  const opened = await directory.open(file, layout.fileBytes, { overwrite: false });
+  await opened.replaceJournal(journal).finally(() => opened.close());
+  const taken = previous.extents.length;
+  const bytes = previous.extents.reduce((sum, extent) => sum + extent.bytes, 0);
+  return { file, from: file, extents: taken, bytes, isWhole: taken === extents.length };
 }
 
 /** @param files the output's own first: a file with its name is its partial file, or in the way */

@@ -14,7 +14,6 @@ import { guardMappedWeights, mapPiece } from '../shared/mapped-weights.ts';
 import { BlobStore } from '../stage/blob-store.ts';
 import { InputEmbeddings } from '../stage/input-embeddings.ts';
 import { type PassInput, Stage, type Variant } from '../stage/stage.ts';
-import { gather } from '../stage/stage-io.ts';
 import { chunkOf, type MeasurePorts, type Measuring, type PassedModel } from './prepare-measure.ts';
 import type { SumsOf } from './sums-intake.ts';
 
@@ -74,7 +73,7 @@ function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
   }
   return {
     boundary: 0,
-    read: async (chunk, into) => into.set(gather(await embedding.state(chunk))),
+    read: (chunk, into) => embedding.readState(chunk, into),
   };
 }
 

@@ -73,6 +73,7 @@ export class Coordinator {
   constructor(parts: CoordinatorParts) {
     const { cluster, repeats, outputBytes, onNotice } = parts;
     this.#parts = parts;
+    parts.runner.alignFor(parts.plan);
     this.#schedule = new Schedule(parts.plan, parts.proof !== undefined, parts.pinning);
     this.#leases = new TaskLeases(parts);
     this.#results = new Results(parts);
@@ -160,6 +161,7 @@ export class Coordinator {
     } finally {
       watch?.hide(this.#snapshot);
       stopTicking();
+      this.#parts.moments?.cache.clear();
       drain.removeEventListener('abort', onDrain);
       this.#machines.stop(isSealed() || proof?.chains.isWorthless === true);
       // Scores may still need the downloads.
@@ -339,16 +341,17 @@ export class Coordinator {
     const { runner, source, proof, moments } = this.#parts;
     const [leased] = request.tasks;
     assert(leased !== undefined && request.tasks.length === 1, 'local tasks are not batched');
-    const planned = this.#task(leased.task);
-    const task = leased.moments && moments ? await moments.cache.fill(planned) : planned;
+    const task = this.#task(leased.task);
     const units = new Set(leased.extents.map(({ unit }) => unit));
     const wanted = task.extents.flatMap(({ unit }, index) => (units.has(unit) ? [index] : []));
-    await runner.run(task, wanted, proof ?? source, signal, (extents) => {
-      const made = extents.map(({ extent, bytes: content, digest, sum }): Made => {
-        return { unit: task.extents[extent]?.unit ?? '', digest: digest.slice(), content, sum };
+    const make = (filled: Task): Promise<void> =>
+      runner.run(filled, wanted, proof ?? source, signal, (extents) => {
+        const made = extents.map(({ extent, bytes: content, digest, sum }): Made => {
+          return { unit: task.extents[extent]?.unit ?? '', digest: digest.slice(), content, sum };
+        });
+        return answer({ kind: 'lease', made, signature: new Uint8Array() });
       });
-      return answer({ kind: 'lease', made, signature: new Uint8Array() });
-    });
+    await (leased.moments && moments ? moments.cache.use(task, make) : make(task));
   }
 
   async #write(

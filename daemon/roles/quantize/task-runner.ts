@@ -24,6 +24,7 @@ import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import { type Extent, gramSpanOf, type Plan, type Task } from '../../core/plan/plan.ts';
 import type { PeerOffer } from '../../core/schedule/task-costs.ts';
 import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports/index.ts';
+import { returnBuffer } from '../../util/buffer-pool.ts';
 import { numberFaults } from '../shared/faults.ts';
 import { finishSpans } from '../shared/finish-spans.ts';
 
@@ -54,31 +55,33 @@ interface TaskResult {
 // two views share a cache line either, which would slow the threads down.
 const PAGE_BYTES = 4096;
 
-/** The offset of an extent in the first output that wants it. */
-type PlaceOf = (extent: Extent) => number;
-
-export function placesIn({ outputs }: Plan): PlaceOf {
-  return ({ placements: [first] }) =>
-    (first && outputs[first.output]?.extents[first.extent]?.offset) ?? 0;
-}
-
 /** The same in two plans of the same outputs, whatever the digests of the source. */
 const keyOf = ({ tensor, group, extents }: Task): string =>
   `${group.rowStart} ${tensor.name} ${[...extents][0]?.placements[0]?.output}`;
 
+/**
+ * Buffers of finished tasks, kept for the next, also across windows. They are page-aligned memory of the addon, which
+ * buffer-pool.ts cannot lend.
+ */
+const idleArenas = new WeakMap<Kernels, WeakRef<ArrayBuffer>[]>();
+
 export class TaskRunner {
   readonly #kernels: Kernels;
-  /** Aligns an extent in memory as it will be in the file, which saves a copy. */
-  placeOf: PlaceOf = () => 0;
+  #outputs: Plan['outputs'] = [];
   /** What `runAhead` has made, until its task is asked for. */
   readonly #ahead = new Map<string, readonly MadeExtent[]>();
-  /** Buffers of finished tasks, kept for the next: allocating megabytes per task costs more. */
-  readonly #idle: ArrayBuffer[] = [];
+  readonly #idle: WeakRef<ArrayBuffer>[];
   /** Source bytes read so far. */
   sourceBytesRead = 0;
 
   constructor(kernels: Kernels) {
     this.#kernels = kernels;
+    this.#idle = idleArenas.getOrInsert(kernels, []);
+  }
+
+  /** Aligns each extent in memory as it will be in the first output that wants it, which saves a copy. */
+  alignFor({ outputs }: Plan): void {
+    this.#outputs = outputs;
   }
 
   /** Makes the first tasks before `run` asks for them, until `stop` or until memory is used up. */
@@ -137,7 +140,7 @@ export class TaskRunner {
     this.#ahead.delete(keyOf(task));
     if (made !== undefined) return { extents: made, release: () => undefined };
     const arena = this.#takeArena(task);
-    const release = (): void => void this.#idle.push(arena);
+    const release = (): void => void this.#idle.push(new WeakRef(arena));
     try {
       return { extents: await this.#make(task, wanted, source, arena, signal), release };
     } catch (error) {
@@ -172,13 +175,16 @@ export class TaskRunner {
     return numbers;
   }
 
+  #placeOf({ placements: [first] }: Extent): number {
+    return (first && this.#outputs[first.output]?.extents[first.extent]?.offset) ?? 0;
+  }
+
   #takeArena(task: Task): ArrayBuffer {
     const needed = task.memoryBytes + 2 * PAGE_BYTES * (task.extents.length + 1);
-    const found = this.#idle.findIndex((buffer) => buffer.byteLength >= needed);
-    const [idle] = found < 0 ? [] : this.#idle.splice(found, 1);
-    if (idle !== undefined) return idle;
-    // The idle buffers are too small for the tasks of this plan: free one of them.
-    this.#idle.pop();
+    const found = this.#idle.findLastIndex((idle) => (idle.deref()?.byteLength ?? 0) >= needed);
+    // If all are too small for the tasks of this plan, the oldest is freed.
+    const idle = this.#idle.splice(Math.max(0, found), 1)[0]?.deref();
+    if (found >= 0 && idle !== undefined) return idle;
     return this.#kernels.memory?.(needed) ?? new ArrayBuffer(needed);
   }
 
@@ -207,7 +213,7 @@ export class TaskRunner {
     const targets = wanted.flatMap((index) => {
       const extent = task.extents[index];
       if (extent === undefined || copies.includes(index)) return [];
-      return [{ extent, index, into: take(extent.bytes, this.placeOf(extent)) }];
+      return [{ extent, index, into: take(extent.bytes, this.#placeOf(extent)) }];
     });
     const made = targets.length > 0 ? await this.#quantize(task, source, targets) : [];
     return copied === undefined
@@ -233,6 +239,7 @@ export class TaskRunner {
     source: Uint8Array,
     targets: readonly Target[],
   ): Promise<MadeExtent[]> {
+    const estimated = await this.#estimateGram(task, targets);
     const result = await this.#kernels.quantize({
       source,
       ...elementOf(task),
@@ -242,7 +249,7 @@ export class TaskRunner {
       headRows: task.tensor.headRows,
       importance: task.importance?.values,
       ...(task.factors && scaledJob(task.factors, task, task.importance?.values)),
-      moments: await this.#gramOf(task, targets),
+      moments: estimated ?? task.moments?.values,
       gramSpan: gramSpanOf(task),
       headGram: headGramOf(task),
       mayUseGpu: true,
@@ -250,6 +257,7 @@ export class TaskRunner {
         return { type: blockTypes[type].id, isRefined, keepsGrid, into };
       }),
     });
+    if (estimated !== undefined) returnBuffer(estimated);
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);
     return targets.map(({ index, into }, position) => ({
       extent: index,
@@ -259,11 +267,11 @@ export class TaskRunner {
     }));
   }
 
-  async #gramOf(
-    { moments, means, importance }: Task,
+  async #estimateGram(
+    { means, importance }: Task,
     targets: readonly Target[],
   ): Promise<Uint8Array | undefined> {
-    if (means === undefined || importance === undefined) return moments?.values;
+    if (means === undefined || importance === undefined) return undefined;
     if (!targets.some(({ extent }) => extent.isRefined)) return undefined;
     return await finishSpans(estimateGram(means.values, importance.values), this.#kernels);
   }

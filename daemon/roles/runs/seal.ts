@@ -16,7 +16,6 @@ import type { Measured } from '../pass/measure.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator } from '../quantize/coordinator.ts';
-import { placesIn } from '../quantize/task-runner.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { Calibrator } from '../windows/calibrator.ts';
 import { deletedSource } from '../windows/window-blocks.ts';
@@ -117,7 +116,6 @@ async function completeOutputs(
   const proven = { ...pool, request: spec.request, plan, described, source, assemblers, chains };
   const proof = await provideSource({ ...proven, isMade }, ports, run);
   if (opened.remotes().length > 0) report(assemblyEvent(opened));
-  runner.placeOf = placesIn(plan);
   if (!isMade) homes.settle('quantize', proof !== undefined);
   const coordinator = new Coordinator({
     ...request.coordination,

@@ -3,8 +3,17 @@
 import { squareBytes } from '../../core/importance/gram.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import type { Task } from '../../core/plan/plan.ts';
+import { returnBuffer } from '../../util/buffer-pool.ts';
 
+/** If the result is a borrowed buffer, the cache returns it. */
 type Load = (digest: Uint8Array, bytes: number) => Promise<Uint8Array>;
+
+interface Entry {
+  readonly bytes: number;
+  readonly values: Promise<Uint8Array>;
+  /** The tasks that use it, and one more while it is cached. */
+  holders: number;
+}
 
 // Beside those of the last task, however large they are.
 export const GRAM_CACHE_BYTES: number = 64 * 1024 * 1024;
@@ -12,38 +21,58 @@ export const GRAM_CACHE_BYTES: number = 64 * 1024 * 1024;
 export class GramCache {
   readonly #load: Load;
   /** Ordered from least to most recently used. */
-  readonly #known = new Map<string, { bytes: number; values: Promise<Uint8Array> }>();
+  readonly #known = new Map<string, Entry>();
 
   constructor(load: Load) {
     this.#load = load;
   }
 
-  /** The task with the values of its Gram matrices. */
-  async fill(task: Task): Promise<Task> {
+  /** Gives `work` the task with the values of its Gram matrices, which it may use until it has ended. */
+  async use<Result>(task: Task, work: (filled: Task) => Promise<Result>): Promise<Result> {
     const { tensor, columns, moments, headGram } = task;
-    if (moments === undefined) return task;
-    const values = await this.#get(moments.digest, squareBytes(columns, moments.span));
-    const filled = { ...task, moments: { ...moments, values } };
-    if (headGram === undefined) return filled;
-    // These are small, and would evict a large matrix that the next task needs.
-    const bytes = squareBytes(tensorRows(tensor.shape).rowsPerSlice, headGram.width);
-    return {
-      ...filled,
-      headGram: { ...headGram, values: await this.#load(headGram.digest, bytes) },
-    };
+    if (moments === undefined) return await work(task);
+    const entry = this.#hold(moments.digest, squareBytes(columns, moments.span));
+    try {
+      const filled = { ...task, moments: { ...moments, values: await entry.values } };
+      if (headGram === undefined) return await work(filled);
+      // These are small, and would evict a large matrix that the next task needs.
+      const bytes = squareBytes(tensorRows(tensor.shape).rowsPerSlice, headGram.width);
+      const values = await this.#load(headGram.digest, bytes);
+      const withHeads = { ...filled, headGram: { ...headGram, values } };
+      return await work(withHeads).finally(() => returnBuffer(values));
+    } finally {
+      release(entry);
+    }
   }
 
-  #get(digest: Uint8Array, bytes: number): Promise<Uint8Array> {
+  /** Frees the matrices that no task uses. */
+  clear(): void {
+    for (const key of this.#known.keys()) this.#evict(key);
+  }
+
+  #hold(digest: Uint8Array, bytes: number): Entry {
     const key = digest.toHex();
-    const values = this.#known.get(key)?.values ?? this.#load(digest, bytes);
+    const known = this.#known.get(key);
     this.#known.delete(key);
     let others = 0;
-    for (const [other, known] of [...this.#known].reverse()) {
-      others += known.bytes;
-      if (others > GRAM_CACHE_BYTES) this.#known.delete(other);
+    for (const [other, { bytes: otherBytes }] of [...this.#known].reverse()) {
+      others += otherBytes;
+      if (others > GRAM_CACHE_BYTES) this.#evict(other);
     }
-    this.#known.set(key, { bytes, values });
-    values.catch(() => this.#known.delete(key));
-    return values;
+    const entry = known ?? { bytes, values: this.#load(digest, bytes), holders: 1 };
+    if (known === undefined) entry.values.catch(() => this.#evict(key));
+    this.#known.set(key, entry);
+    entry.holders++;
+    return entry;
   }
+
+  #evict(key: string): void {
+    const entry = this.#known.get(key);
+    this.#known.delete(key);
+    if (entry !== undefined) release(entry);
+  }
+}
+
+function release(entry: Entry): void {
+  if (--entry.holders === 0) entry.values.then(returnBuffer, () => undefined);
 }

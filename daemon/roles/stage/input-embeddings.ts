@@ -12,6 +12,8 @@ import type { Forward, Register } from '../../core/models/forward.ts';
 import { roundedOf } from '../../core/score/passes.ts';
 import type { ForwardKernels, PlacedWeight, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { borrowBuffer, returnBuffer } from '../../util/buffer-pool.ts';
+import { gather } from './stage-io.ts';
 
 export interface InputEmbeddingsParts {
   readonly forward: Forward;
@@ -61,6 +63,21 @@ export class InputEmbeddings {
       assert(numbers !== undefined, `the embedding leaves ${register}`);
       return numbers;
     });
+  }
+
+  /** Writes the same into a blob. Unless later layers need this chunk's embeddings too, they are computed in place. */
+  async readState(chunk: number, blob: Uint8Array): Promise<void> {
+    const { model, forward } = this.#parts;
+    if (forward.layers.some(({ inputs }) => inputs.length > 0))
+      return blob.set(gather(await this.state(chunk)));
+    const placed = new Map<Register, Float32Array>();
+    let offset = blob.byteOffset;
+    for (const { register, width } of model.boundaries[0] ?? []) {
+      const numbers = new Float32Array(blob.buffer, offset, model.positions * width);
+      placed.set(register, numbers);
+      offset += numbers.byteLength;
+    }
+    await this.#make(chunk, placed);
   }
 
   /** The inputs of a layer, in their order. */
@@ -130,7 +147,8 @@ export class InputEmbeddings {
     }
   }
 
-  async #make(chunk: number): Promise<Registers> {
+  /** @param placed memory for some of the registers */
+  async #make(chunk: number, placed?: Registers): Promise<Registers> {
     const { model, kernels, tokens, findEmbedding } = this.#parts;
     const { embedding, locate } = findEmbedding(chunk);
     const { lookups, layer } = embedding;
@@ -138,7 +156,7 @@ export class InputEmbeddings {
     const positions = ids.length;
     const registers = new Map<Register, Float32Array>();
     for (const { register, width } of [...layer.reads, ...layer.leaves]) {
-      registers.set(register, new Float32Array(positions * width));
+      registers.set(register, placed?.get(register) ?? new Float32Array(positions * width));
     }
     for (const lookup of lookups) {
       const { into, table, factor } = lookup;
@@ -150,8 +168,9 @@ export class InputEmbeddings {
     }
     if (layer.operations.length > 0) {
       const prepared = await this.#prepare({ embedding, locate });
-      const scratch = new Uint8Array(prepared.scratchBytes(1, positions));
+      const scratch = borrowBuffer(prepared.scratchBytes(1, positions));
       await prepared.run({ chunks: 1, positions, state: registers, scratch });
+      returnBuffer(scratch);
     }
     return registers;
   }

@@ -8,6 +8,7 @@
 
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Register } from '../../core/models/forward.ts';
+import { borrowBuffer, returnBuffer } from '../../util/buffer-pool.ts';
 
 /** Reads and stores the activations of a lease. Registers are those of the boundary, in its order. */
 export interface StageIo {
@@ -39,7 +40,7 @@ export interface StageIo {
   passed(chunks: number): void;
   /** Allocates a layer's sums in a mapped file, where they do not count against the offered memory. */
   pagedSums?: ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined;
-  /** Stores a layer's sums over all chunks of the lease. */
+  /** Stores a layer's sums over all chunks of the lease. Their buffer is reused once this has resolved. */
   keepSums(layer: number, sums: Uint8Array): Promise<void>;
 }
 
@@ -77,9 +78,10 @@ export async function readInto(
 ): Promise<void> {
   const [only] = registers;
   if (registers.length === 1 && only !== undefined) return void (await read(bytesOfNumbers(only)));
-  const blob = new Uint8Array(registers.reduce((sum, { byteLength }) => sum + byteLength, 0));
+  const blob = borrowBuffer(registers.reduce((sum, { byteLength }) => sum + byteLength, 0));
   await read(blob);
   scatter(blob, registers);
+  returnBuffer(blob);
 }
 
 /** The registers as one blob; a single register is not copied. */

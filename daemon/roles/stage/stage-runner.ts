@@ -10,28 +10,22 @@
  */
 
 import { sumsBytes } from '../../core/importance/statistics.ts';
-import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
-import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import type { ActivationRegister } from '../../core/models/forward.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
-import { LossSums } from '../../core/score/loss-sums.ts';
-import {
-  accumulatedIn,
-  hasLayerResults,
-  isListing,
-  isReduced,
-  listOf,
-  roundedOf,
-} from '../../core/score/passes.ts';
-import { encodePeaks } from '../../core/score/peaks.ts';
+import { accumulatedIn, hasLayerResults } from '../../core/score/passes.ts';
 import { ProbePrefix } from '../../core/score/probe-prefix.ts';
-import type { Clock, ForwardKernels, LayerJob, PreparedLayer } from '../../ports/index.ts';
+import type { Clock, ForwardKernels, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { borrowBuffer, returnBuffer } from '../../util/buffer-pool.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { Turn } from '../../util/turn.ts';
 import { Waiters } from '../../util/waiters.ts';
-import { inputName, inputsOf, type StageIo, stageRegisters } from './stage-io.ts';
+import { LayerSums } from './layer-sums.ts';
+import { inputsOf, type StageIo, stageRegisters } from './stage-io.ts';
+import { Ubatch } from './ubatch.ts';
 import {
   LEASES_AT_A_TIME,
   passMemory,
@@ -97,36 +91,21 @@ export interface StageRunnerParts {
   readonly processor: Semaphore;
 }
 
-interface Stage extends StageTask {
+interface RunningTask extends StageTask {
   /** Those whose weights have arrived. */
   readonly prepared: readonly PreparedLayer[];
   readonly registers: readonly ActivationRegister[];
   readonly plan: UbatchPlan;
   readonly io: StageIo;
   readonly signal: AbortSignal;
-  readonly sums: Map<number, LayerAccount>;
+  readonly sums: Map<number, LayerSums>;
   readonly bad: Set<number>;
   /** Micro-batches of this lease in memory. */
   ubatches: number;
   computeMs: number;
 }
 
-/** The sums of one layer so far. */
-interface LayerAccount {
-  /** Sums of the layer's own statistics. */
-  readonly own: Uint8Array;
-  readonly statistics: readonly Statistic[];
-  readonly losses: LossSums | undefined;
-  /** Whether only the peaks are kept. */
-  readonly isReduced: boolean;
-}
-
-interface Ubatch {
-  readonly chunks: readonly number[];
-  /** The numbers of each register: (chunks × positions × width). */
-  readonly state: ReadonlyMap<Register, Float32Array>;
-  readonly progress: { nextLayer: number };
-}
+type Progress = Pick<Ubatch, 'nextLayer'>;
 
 export class StageRunner {
   readonly #parts: StageRunnerParts;
@@ -139,10 +118,6 @@ export class StageRunner {
   #secondUbatches = 0;
   /** Leases wait for space, and micro-batches for a layer. */
   readonly #waiting = new Waiters();
-  #running = 0;
-  #scratch = new Uint8Array(0);
-  /** Buffers of micro-batches that have ended, by length, for the next micro-batch. */
-  readonly #spare = new Map<number, Float32Array[]>();
 
   constructor(parts: StageRunnerParts) {
     this.#parts = parts;
@@ -151,23 +126,9 @@ export class StageRunner {
   }
 
   async run(task: StageTask, io: StageIo, signal: AbortSignal): Promise<StageResult> {
-    this.#running++;
-    try {
-      return await this.#run(task, io, signal);
-    } finally {
-      this.#running--;
-      // Between leases, quantizing or other work can use the memory.
-      if (this.#running === 0) {
-        this.#scratch = new Uint8Array(0);
-        this.#spare.clear();
-      }
-    }
-  }
-
-  async #run(task: StageTask, io: StageIo, signal: AbortSignal): Promise<StageResult> {
     const failed = new AbortController();
     const both = AbortSignal.any([signal, failed.signal]);
-    let ahead = { nextLayer: task.to };
+    let ahead: Progress = { nextLayer: task.to };
     let kept: Promise<void> = Promise.resolve();
     const stage = await this.#prepare(task, io, both, (error) => failed.abort(error));
     try {
@@ -185,7 +146,7 @@ export class StageRunner {
           .then(([ubatch]) => this.#keep(stage, ubatch))
           .finally(() => this.#leave(stage));
         kept.catch((error: unknown) => failed.abort(error));
-        ahead = (await fetched).progress;
+        ahead = await fetched;
       }
     } catch (error) {
       failed.abort(error);
@@ -201,7 +162,7 @@ export class StageRunner {
   }
 
   /** Every lease may always have one micro-batch in memory; only one lease a second micro-batch. */
-  async #enter(stage: Stage): Promise<void> {
+  async #enter(stage: RunningTask): Promise<void> {
     const isFull = (): boolean => this.#secondUbatches >= UBATCHES_IN_MEMORY - LEASES_AT_A_TIME;
     while (stage.ubatches > this.#earlyUbatches(stage) && isFull())
       await this.#waiting.wait('space');
@@ -210,14 +171,14 @@ export class StageRunner {
   }
 
   /** How many more a lease may have while its weights arrive. */
-  #earlyUbatches({ from, to, prepared, registers, plan }: Stage): number {
+  #earlyUbatches({ from, to, prepared, registers, plan }: RunningTask): number {
     const { model, memoryBytes, memoryBytesMax = memoryBytes } = this.#parts;
     if (from + prepared.length === to) return 0;
     const bytes = EARLY_SHARE * Math.min(memoryBytes, memoryBytesMax - memoryBytes);
     return Math.floor(bytes / (plan.ubatchChunks * stateBytes(registers, model.positions)));
   }
 
-  #leave(stage: Stage): void {
+  #leave(stage: RunningTask): void {
     stage.ubatches--;
     if (stage.ubatches > 0) this.#secondUbatches--;
     this.#waiting.wake('space');
@@ -228,7 +189,7 @@ export class StageRunner {
     io: StageIo,
     signal: AbortSignal,
     fail: (error: unknown) => void,
-  ): Promise<Stage> {
+  ): Promise<RunningTask> {
     const indexes = Array.from({ length: task.to - task.from }, (_, at) => task.from + at);
     const prepared = [await awaitLayer(task, task.from, signal)];
     const arriving = (async () => {
@@ -244,7 +205,6 @@ export class StageRunner {
     const layers = this.#parts.model.layers.slice(task.from, task.to);
     const isOnGpu = (await this.#parts.runsOnGpu?.(layers)) === true;
     const plan = this.#plan(task, io, prepared, registers, isOnGpu);
-    if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
     const empty = { sums: new Map(), bad: new Set<number>(), ubatches: 0, computeMs: 0 };
     return { ...task, prepared, registers, plan, io, signal, ...empty };
   }
@@ -284,24 +244,18 @@ export class StageRunner {
     });
   }
 
-  async #fetch(stage: Stage, chunks: readonly number[]): Promise<Ubatch> {
+  async #fetch(stage: RunningTask, chunks: readonly number[]): Promise<Ubatch> {
     const { model } = this.#parts;
     const { io, from, to, signal } = stage;
-    const state = new Map(
-      stage.registers.map(({ register, width }) => [
-        register,
-        this.#numbers(chunks.length * model.positions * width),
-      ]),
-    );
-    const ubatch = { chunks, state, progress: { nextLayer: from } };
+    const ubatch = new Ubatch(model, stage.registers, chunks, from);
     const cut = model.boundaries[from] ?? [];
     const lane = async (waiting: Iterable<[number, number]>): Promise<void> => {
       for (const [at, chunk] of waiting) {
-        await io.readState(from, chunk, this.#views(ubatch, cut, at), signal);
+        await io.readState(from, chunk, ubatch.views(cut, at), signal);
         for (let index = from; index < to; index++) {
           const inputs = inputsOf(model, index);
           if (inputs.length === 0) continue;
-          await io.readInputs(index, chunk, this.#views(ubatch, inputs, at), signal);
+          await io.readInputs(index, chunk, ubatch.views(inputs, at), signal);
         }
       }
     };
@@ -313,69 +267,33 @@ export class StageRunner {
     return ubatch;
   }
 
-  /** The buffer is not cleared: each register is written before it is read. */
-  #numbers(count: number): Float32Array {
-    const spare = this.#spare.get(count)?.pop();
-    if (spare !== undefined) return spare;
-    // Micro-batches of another size are unlikely to come back soon.
-    this.#spare.clear();
-    return new Float32Array(count);
-  }
-
-  #reuse({ state }: Ubatch): void {
-    for (const numbers of state.values()) {
-      const spare = this.#spare.get(numbers.length) ?? [];
-      spare.push(numbers);
-      this.#spare.set(numbers.length, spare);
-    }
-  }
-
-  /** The numbers of one chunk of a micro-batch (by its index in it), register by register. */
-  #views(
-    ubatch: Ubatch,
-    registers: readonly ActivationRegister[],
-    at: number,
-    count = 1,
-  ): Float32Array[] {
-    const { positions } = this.#parts.model;
-    return registers.map(({ register, width }) => {
-      const whole = ubatch.state.get(register);
-      assert(whole !== undefined, `the micro-batch has a register ${register}`);
-      const numbers = positions * width;
-      return whole.subarray(at * numbers, (at + count) * numbers);
-    });
-  }
-
-  async #compute(stage: Stage, ubatch: Ubatch, previous: Ubatch['progress']): Promise<void> {
+  async #compute(stage: RunningTask, ubatch: Ubatch, previous: Progress): Promise<void> {
     const { from, to, prepared, bad, signal } = stage;
-    const { progress } = ubatch;
     const mayAdvance = (): boolean =>
-      progress.nextLayer < Math.min(from + prepared.length, previous.nextLayer);
+      ubatch.nextLayer < Math.min(from + prepared.length, previous.nextLayer);
     await stage.io.turn;
     await this.#advance(stage, ubatch, mayAdvance);
-    while (progress.nextLayer < to && bad.size === 0) {
+    while (ubatch.nextLayer < to && bad.size === 0) {
       signal.throwIfAborted();
       if (mayAdvance()) await this.#advance(stage, ubatch, mayAdvance);
       else await this.#waiting.wait('layer', signal);
     }
   }
 
-  async #advance(stage: Stage, ubatch: Ubatch, mayAdvance: () => boolean): Promise<void> {
+  async #advance(stage: RunningTask, ubatch: Ubatch, mayAdvance: () => boolean): Promise<void> {
     const { to, signal } = stage;
-    const { progress } = ubatch;
     const { clock, model } = this.#parts;
-    const statesAt = (boundary: number): Float32Array[][] =>
-      ubatch.chunks.map((_, at) => this.#views(ubatch, model.boundaries[boundary] ?? [], at));
+    const { statesAt } = ubatch;
     this.#readyUbatches++;
     // Earlier chunks go first. Leases that took turns would end together, and leave the machine idle.
     const stopComputing = await this.#computing.take(1, ubatch.chunks[0]);
     let reachedMs = clock.now();
     try {
-      const from = progress.nextLayer;
+      const from = ubatch.nextLayer;
       const first = this.#prefix.restore(ubatch.chunks, from, to, statesAt);
       if (first > from) stage.io.passed((first - from) * ubatch.chunks.length);
-      for (progress.nextLayer = first; mayAdvance() && stage.bad.size === 0; progress.nextLayer++) {
-        const index = progress.nextLayer;
+      for (ubatch.nextLayer = first; mayAdvance() && stage.bad.size === 0; ubatch.nextLayer++) {
+        const index = ubatch.nextLayer;
         signal.throwIfAborted();
         await this.#runLayer(stage, ubatch, index);
         if (stage.bad.size > 0) break;
@@ -397,88 +315,52 @@ export class StageRunner {
   }
 
   /** Stores the micro-batch's output activations, and frees its buffers for another. */
-  async #keep({ bad, to, io }: Stage, ubatch: Ubatch): Promise<void> {
+  async #keep({ bad, to, io }: RunningTask, ubatch: Ubatch): Promise<void> {
     const cut = this.#parts.model.boundaries[to] ?? [];
     if (bad.size === 0 && cut.length > 0) {
       await mapConcurrently(ubatch.chunks, CHUNKS_AT_A_TIME, (chunk, at) =>
-        io.keepState(to, chunk, this.#views(ubatch, cut, at)),
+        io.keepState(to, chunk, ubatch.views(cut, at)),
       );
     }
-    this.#reuse(ubatch);
+    ubatch.release();
   }
 
-  async #runLayer(stage: Stage, ubatch: Ubatch, index: number): Promise<void> {
+  async #runLayer(stage: RunningTask, ubatch: Ubatch, index: number): Promise<void> {
     const { model, clock } = this.#parts;
     const layer = model.layers[index];
     const prepared = stage.prepared[index - stage.from];
     assert(layer !== undefined && prepared !== undefined, `layer ${index} has arrived`);
     let areSumsEmpty = !stage.sums.has(index);
-    const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
-    const { sliceChunks } = stage.plan;
-    const isCounted = account !== undefined || !hasLayerResults(model);
-    const sums = account === undefined || isListing(model, index) ? {} : { sums: account.own };
+    if (areSumsEmpty && stage.collect.has(index))
+      stage.sums.set(index, await LayerSums.open(model, index, stage.io));
+    const sums = stage.sums.get(index);
+    const { sliceChunks, scratchBytes } = stage.plan;
+    const isCounted = sums !== undefined || !hasLayerResults(model);
     for (let at = 0; at < ubatch.chunks.length; at += sliceChunks) {
       const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
       await this.#takeTurn(stage);
-      const job = this.#job(layer, index, ubatch, at, chunks);
+      const scratch = borrowBuffer(scratchBytes);
+      const job = {
+        ...ubatch.job(layer, index, at, chunks),
+        ...sums?.target,
+        scratch,
+        areSumsEmpty,
+      };
       const startMs = clock.now();
-      const { bad } = await prepared.run({ ...job, ...sums, areSumsEmpty }, stage.signal);
+      const { bad } = await prepared.run(job, stage.signal);
+      returnBuffer(scratch);
       areSumsEmpty = false;
       stage.computeMs += clock.now() - startMs;
       for (const slot of bad) stage.bad.add(ubatch.chunks[at + slot] ?? 0);
       if (bad.length > 0) return;
-      account?.losses?.add(job.state.get(model.loss?.register ?? ''));
+      sums?.addLosses(job);
       if (isCounted) stage.io.passed(chunks);
     }
-    if (account) this.#list(ubatch, index, account.own);
+    sums?.addList(ubatch);
   }
 
-  async #takeTurn({ rank, signal }: Stage): Promise<void> {
+  async #takeTurn({ rank, signal }: RunningTask): Promise<void> {
     if (rank !== undefined) await this.#turn.take(rank, signal);
-  }
-
-  #list(ubatch: Ubatch, index: number, sums: Uint8Array): void {
-    const { model } = this.#parts;
-    if (model.listed === undefined || !isListing(model, index)) return;
-    const first = countedOf(model).first * model.listed.width;
-    for (const [at, chunk] of ubatch.chunks.entries()) {
-      const list = listOf(model, sums, chunk);
-      const [all] = this.#views(ubatch, [model.listed], at);
-      list.set(all?.subarray(first, first + list.length) ?? []);
-    }
-  }
-
-  async #account(stage: Stage, layer: Layer, index: number): Promise<LayerAccount> {
-    const known = stage.sums.get(index);
-    if (known !== undefined) return known;
-    const { model } = this.#parts;
-    const bytes = sumsBytes(model.listed ? accumulatedIn(model, index) : layer.statistics);
-    const own = (await stage.io.pagedSums?.(index, bytes)) ?? new Uint8Array(bytes);
-    const losses = model.loss?.layer === index ? new LossSums(model.positions) : undefined;
-    const account = {
-      own,
-      statistics: layer.statistics,
-      losses,
-      isReduced: isReduced(model, index),
-    };
-    stage.sums.set(index, account);
-    return account;
-  }
-
-  #job(layer: Layer, index: number, ubatch: Ubatch, at: number, chunks: number): LayerJob {
-    const state = new Map<Register, Float32Array>();
-    for (const register of [...layer.reads, ...layer.leaves]) {
-      const [view] = this.#views(ubatch, [register], at, chunks);
-      if (view !== undefined) state.set(register.register, view);
-    }
-    for (const { register, width } of layer.inputs) {
-      const named = { register: inputName(index, register), width };
-      const [view] = this.#views(ubatch, [named], at, chunks);
-      if (view !== undefined) state.set(register, view);
-    }
-    const { model } = this.#parts;
-    const rounded = roundedOf(model, ubatch.chunks[at] ?? 0, layer.weights);
-    return { chunks, positions: model.positions, state, scratch: this.#scratch, rounded };
   }
 }
 
@@ -492,15 +374,12 @@ function awaitLayer(task: StageTask, index: number, signal: AbortSignal): Promis
   return ready.promise;
 }
 
-async function keepLayer(stage: Stage, index: number): Promise<void> {
-  const account = stage.sums.get(index);
-  if (account === undefined) return;
+async function keepLayer(stage: RunningTask, index: number): Promise<void> {
+  const sums = stage.sums.get(index);
   stage.sums.delete(index);
-  const { own, statistics, losses } = account;
-  const sums = account.isReduced ? encodePeaks(statistics, own, stage.chunks.length) : own;
-  await stage.io.keepSums(index, losses?.join(statistics, sums) ?? sums);
+  await sums?.keep(stage.io, stage.chunks.length);
 }
 
-async function keepAll(stage: Stage): Promise<void> {
+async function keepAll(stage: RunningTask): Promise<void> {
   for (const index of [...stage.sums.keys()].sort((a, b) => a - b)) await keepLayer(stage, index);
 }

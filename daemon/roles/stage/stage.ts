@@ -279,7 +279,11 @@ export class Stage {
         await this.#fill(work, { kind: 'state', run, boundary, chunk, bytes }, into, signal);
       },
       readInputs: async (layer, chunk, into, signal) => {
-        if (embedding) return scatter(gather(await embedding.inputs(layer, chunk)), into);
+        if (embedding) {
+          const inputs = await embedding.inputs(layer, chunk);
+          for (const [at, numbers] of inputs.entries()) into[at]?.set(numbers);
+          return;
+        }
         const { period } = work.request;
         // Other layers than the head take their inputs from embeddings, which differ between the repeats.
         const key = period && layer === layers.length - 1 ? chunk % period : undefined;

@@ -3,7 +3,7 @@
  *
  *   sums of each layer ──▶ GramWriter ──▶ a file for each input, then the index ──▶ GramStore ──▶ tasks
  *
- * A file is named by its SHA-256, which is checked whenever a task of this machine reads it. Those that have stayed
+ * A file is named by its SHA-256, and is checked whenever a task of this machine reads it. Those that have stayed
  * at the homes of their layers have no file until remote-gram.ts fetches them.
  */
 
@@ -18,6 +18,7 @@ import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
 import { type VisitedLayers, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Clock, DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
+import { borrowBuffer, returnBuffer } from '../../util/buffer-pool.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { readBytes } from '../inputs/read-file.ts';
@@ -27,12 +28,13 @@ import { GramCache } from '../shared/gram-cache.ts';
 import { every } from '../shared/interval.ts';
 import { LostGram } from '../shared/provenance.ts';
 import type { RemoteGram } from '../shared/remote-gram.ts';
+import { isGramIntact, noteGram } from './gram-checksums.ts';
 import type { SumsStore } from './sums-store.ts';
 
 export interface GramPorts {
   readonly measurements: DurableFolders;
   readonly openFile: OpenFile;
-  readonly kernels: Pick<Kernels, 'info' | 'sha256' | 'finishGram'>;
+  readonly kernels: Pick<Kernels, 'info' | 'sha256' | 'checksum' | 'finishGram'>;
 }
 
 export interface GramStore {
@@ -155,9 +157,12 @@ export async function writeGram(
       const squares = await finishSpans(spans, kernels);
       const digest = (await kernels.sha256(squares)).toHex();
       // Equal matrices would collide in one temporary file.
-      if (written.has(digest)) return digest;
-      written.add(digest);
-      await files.write(digest, squares);
+      if (!written.has(digest)) {
+        written.add(digest);
+        await files.write(digest, squares);
+        await noteGram(digest, squares, kernels);
+      }
+      returnBuffer(squares);
       return digest;
     } finally {
       release();
@@ -206,10 +211,13 @@ export function gramStoreOf(
   const forgotten = new AbortController();
   const fetch: GramStore['fetch'] = async (digest, signal) =>
     await remote?.fetch(digest, (bytes) => files.write(digest, bytes), signal);
-  const cache = new GramCache(async (digest) => {
-    const bytes = await files.read(digest.toHex());
-    if (bytes !== undefined && (await kernels.sha256(bytes)).toHex() === digest.toHex())
-      return bytes;
+  const read = async (name: string, into: Uint8Array): Promise<boolean> => {
+    await measurements.readInto(id, name, into);
+    return await isGramIntact(name, into, kernels);
+  };
+  const cache = new GramCache(async (digest, bytes) => {
+    const values = borrowBuffer(bytes);
+    if (await read(digest.toHex(), values).catch(() => false)) return values;
     // So the same command measures them again.
     await files.remove(GRAM_INDEX);
     await files.remove(digest.toHex());

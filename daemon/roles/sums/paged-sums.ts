@@ -9,6 +9,7 @@
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Kernels, PageOut } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { returnBuffer, takeOverBuffer } from '../../util/buffer-pool.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { addSums } from '../shared/add-sums.ts';
@@ -41,6 +42,7 @@ export class PagedSums {
   /** Starts a window; the sums of the previous one become invalid. */
   start(firstLayer: number): void {
     this.#firstLayer = firstLayer;
+    for (const total of this.#totals.values()) returnBuffer(total);
     this.#totals.clear();
     this.#lastGroups.clear();
   }
@@ -63,25 +65,28 @@ export class PagedSums {
     return { begun: begun.promise, end: ended.resolve };
   }
 
-  /** In the order of the groups. Sums in memory belong to this object from then on. */
+  /** In the order of the groups. The first group's sums become the total, and are not copied. */
   async add(layer: number, sums: Uint8Array): Promise<void> {
     const total = this.#totals.get(layer);
     if (total !== undefined)
       return addSums(this.#statistics[layer] ?? [], total, sums, this.#kernels);
     const copy = this.#pageOut && (await this.#map(this.#pageOut, 'total', layer, sums.length));
     copy?.set(sums);
-    this.#totals.set(layer, copy ?? sums);
+    this.#totals.set(layer, copy ?? takeOverBuffer(sums));
   }
 
   /** The last group is added only by `total`, so that the pass can end and other work can start. */
   addLast(layer: number, sums: Uint8Array): void {
-    this.#lastGroups.set(layer, sums);
+    this.#lastGroups.set(layer, takeOverBuffer(sums));
   }
 
   async total(layer: number): Promise<Uint8Array> {
     const last = this.#lastGroups.get(layer);
     this.#lastGroups.delete(layer);
-    if (last !== undefined) await this.add(layer, last);
+    if (last !== undefined) {
+      await this.add(layer, last);
+      returnBuffer(last);
+    }
     const total = this.#totals.get(layer);
     assert(total !== undefined, `layer ${layer} has been measured`);
     return total;

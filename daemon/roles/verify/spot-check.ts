@@ -58,16 +58,18 @@ export async function spotCheck(
   const waiting = spots.values();
   const work = async (): Promise<void> => {
     for (const { task, extents } of waiting) {
-      const filled = (await parts.moments?.fill(task)) ?? task;
-      await producer.run(filled, [...extents.keys()], source, signal, async (made) => {
-        for (const extent of made) {
-          const places = extents.get(extent.extent) ?? [];
-          findings.push(...compareAttested(extent, task, parts));
-          for (const place of places) findings.push(...(await compare(extent, task, place, parts)));
-          bytes += extent.bytes.length * places.length;
-          groups += places.length;
-        }
-      });
+      const check = (filled: Task) =>
+        producer.run(filled, [...extents.keys()], source, signal, async (made) => {
+          for (const extent of made) {
+            const places = extents.get(extent.extent) ?? [];
+            findings.push(...compareAttested(extent, task, parts));
+            for (const place of places)
+              findings.push(...(await compare(extent, task, place, parts)));
+            bytes += extent.bytes.length * places.length;
+            groups += places.length;
+          }
+        });
+      await (parts.moments?.use(task, check) ?? check(task));
       progress.add(task.group.sourceBytes);
     }
   };

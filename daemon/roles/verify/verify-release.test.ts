@@ -56,7 +56,7 @@ async function verify(
     openSource: unused,
     openTemplate: unused,
     openFile: unused,
-    measurements: { open: unused, path: unused, list: unused },
+    measurements: { open: unused, readInto: unused, path: unused, list: unused },
     splitPath: unused,
     selfTests: { types: {}, operations: {} },
     parseToml: unused,

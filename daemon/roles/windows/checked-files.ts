@@ -7,13 +7,10 @@ import { type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
-import { readBytes } from '../inputs/read-file.ts';
-import type { OpenFile } from '../inputs/read-given-file.ts';
-import { isIntact } from '../shared/checksummed.ts';
+import { checkedBody, isIntact } from '../shared/checksummed.ts';
 
 export interface CheckedPorts {
   readonly measurements: DurableFolders;
-  readonly openFile: OpenFile;
   readonly kernels: Pick<Kernels, 'checksum'>;
   readonly sha256: Sha256;
 }
@@ -65,16 +62,11 @@ export class CheckedFiles {
   }
 
   async #readBody(key: string, into: Uint8Array | undefined): Promise<Uint8Array | undefined> {
-    const { measurements, openFile, kernels } = this.#ports;
-    const file = await openFile(measurements.path(this.#id, this.#nameOf(key)));
-    try {
-      const head = await readBytes(file, 0, DIGEST_BYTES);
-      const body = into ?? new Uint8Array(file.bytes - head.length);
-      await file.read(head.length, body);
-      return (await isIntact(head, body, kernels)) ? body : undefined;
-    } finally {
-      await file.close();
-    }
+    const { measurements, kernels } = this.#ports;
+    if (into === undefined) return checkedBody(await this.#files.read(this.#nameOf(key)), kernels);
+    const head = new Uint8Array(DIGEST_BYTES);
+    await measurements.readInto(this.#id, this.#nameOf(key), head, into);
+    return (await isIntact(head, into, kernels)) ? into : undefined;
   }
 
   async write(key: string, body: Uint8Array): Promise<void> {

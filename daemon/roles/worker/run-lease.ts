@@ -15,13 +15,14 @@ import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import type { Work } from '../../ports/index.ts';
-import { allocateUncleared } from '../../util/allocate.ts';
+import { borrowBuffer } from '../../util/buffer-pool.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
 import type { TaskRunner } from '../quantize/task-runner.ts';
 import { GramCache } from '../shared/gram-cache.ts';
 import { pullChecked } from '../shared/retry.ts';
+import { isGramIntact } from '../sums/gram-checksums.ts';
 import type { Home, KeptWeights } from './home.ts';
 import { type PiecePorts, pullPiece, readStored, takePiece } from './source-pieces.ts';
 
@@ -118,7 +119,10 @@ async function computeTask(
   };
   const filled = await loadValues(task, context);
   const all = [...task.extents.keys()];
-  const { extents, release } = await ports.runner.compute(filled, all, { read }, signal);
+  run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
+  const { extents, release } = await run.moments.use(filled, (withGram) =>
+    ports.runner.compute(withGram, all, { read }, signal),
+  );
   const made = extents.map((each) => ({ ...each, unit: task.extents[each.extent]?.unit ?? '' }));
   const home = leased.keep?.outlastsWindow ? run.keptWeights?.home : run.home;
   await home?.keep(leased, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
@@ -138,7 +142,7 @@ async function readAtHome(
   return (await kept.readChecked(key, into)) || (await readStored(ports, kept.run, piece, into));
 }
 
-/** Loads the task's importance, means, scale factors and Gram matrices. */
+/** Loads the task's importance, means and scale factors. */
 async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContext): Promise<Task> {
   const load = async (count: number, digest: Uint8Array | undefined) => {
     if (digest === undefined) return undefined;
@@ -153,8 +157,7 @@ async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContex
     columns: await load(task.columns, task.factors.columns?.digest),
     rows: await load(tensorRows(task.tensor.shape).rowsPerSlice, task.factors.rows?.digest),
   };
-  run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
-  return await run.moments.fill({ ...task, importance, means, factors });
+  return { ...task, importance, means, factors };
 }
 
 /** It is here already if this machine has measured the layer. */
@@ -165,9 +168,9 @@ async function gramOf(
   { over }: LeasesOfRun,
   ports: LeasePorts,
 ): Promise<Uint8Array> {
-  const own = allocateUncleared(bytes);
+  const own = borrowBuffer(bytes);
   const isHere = await ports.store.read(run, digest.toHex(), own);
-  if (isHere && (await ports.kernels.sha256(own)).toHex() === digest.toHex()) return own;
+  if (isHere && (await isGramIntact(digest.toHex(), own, ports.kernels))) return own;
   const blob = { kind: 'importance', run, digest, bytes } as const;
   return await pullChecked(ports, sources, blob, digest, over.signal);
 }
