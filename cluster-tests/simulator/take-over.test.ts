@@ -5,7 +5,9 @@
  */
 
 import { describe, expect, test } from 'vitest';
-import type { OutputExtentIndex } from '../../daemon/core/plan/extent-list.ts';
+import { outputId } from '../../daemon/core/ids/unit-id.ts';
+import { draftExtents } from '../../daemon/core/plan/draft-output.ts';
+import { type OutputExtentIndex, outputExtents } from '../../daemon/core/plan/extent-list.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import type { PreviousFile } from '../../daemon/roles/outputs/find-previous.ts';
 import { type TakenOver, takeOver } from '../../daemon/roles/outputs/reuse-blocks.ts';
@@ -144,6 +146,33 @@ describe.each([
     },
   );
 });
+
+test.each([false, true])(
+  'a draft with the same header stays in place, after a crash at any step (power cut: %s)',
+  async (isCut) => {
+    const seed = sha256(Uint8Array.of(1));
+    const { layout } = old.output;
+    const spans = draftExtents(seed, [...old.output.extents]);
+    const id = outputId(sha256, layout.header, layout.fileBytes, spans);
+    const draft = { ...old, output: { ...old.output, extents: outputExtents(spans), id } };
+    const final = { ...old, output: { ...old.output, draft: seed } };
+    for (let steps = 0; ; steps++) {
+      const disk = new Disk();
+      await disk.leave(draft, 7, false);
+      const part = disk.disk.outputs.entries.get('model.gguf.part');
+      const ended = await disk.takeOver(final, [], steps);
+      if (isCut) disk.disk.cut();
+      await disk.takeOver(final, []);
+      expect(await disk.stored(final), `step ${steps}`).toHaveLength(7);
+      expect([...disk.disk.outputs.entries.values()]).toHaveLength(1);
+      expect(disk.disk.outputs.entries.get('model.gguf.part')).toBe(part);
+      if (ended === undefined) continue;
+      expect(ended.taken).toMatchObject({ extents: 7, isWhole: false });
+      expect(steps).toBeGreaterThan(2);
+      return;
+    }
+  },
+);
 
 test('reusing blocks from another folder removes a partial file, but keeps a finished one', async () => {
   for (const isSealed of [false, true]) {

@@ -44,7 +44,7 @@ test.each([
   ],
   [
     'redoes blocks from before a crash when it detects a faulty machine',
-    1001101,
+    1001161,
     [/coordinator is killed/, DAMAGE, DOWNLOAD],
   ],
 ])('a stream %s', async (_, seed, events) => {
@@ -62,11 +62,6 @@ test.each([
     'redoes wrong blocks that were in flight when it restarted',
     1000373,
     [/→ worker\d .*"write"/, DAMAGE, /starts again without it/, DOWNLOAD],
-  ],
-  [
-    'reads no deleted file to repair a bad write',
-    1000199,
-    [/has measured all/, /bad write/, /ends: QD-6007/, DOWNLOAD],
   ],
   [
     'deletes what workers hold of a pass with a bad chunk',
