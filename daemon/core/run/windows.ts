@@ -29,6 +29,8 @@ export interface LayerWindow {
   readonly ranges: readonly WindowRange[];
 }
 
+export type LayerRange = Pick<LayerWindow, 'from' | 'to'>;
+
 /** The only window of a source that stays on the disk. */
 export const ALL_LAYERS: LayerWindow = { from: 0, to: Infinity, tensors: [], ranges: [] };
 
@@ -42,7 +44,7 @@ export interface RunnableModel {
 /** Maps a range of the source to the stored bytes that it is read from. */
 export type LocateRange = (range: SourceRange) => readonly SourceRange[];
 
-interface LayerSpan extends Pick<LayerWindow, 'from' | 'to'> {
+interface LayerSpan extends LayerRange {
   /** The tensors that a pass through these layers reads. */
   readonly weights: readonly ModelTensor[];
   readonly tensors: ModelTensor[];

@@ -4,7 +4,7 @@
  *   texts ──▶ chunks ──▶ MeasureCoordinator (this machine and others) ──▶ sums ──▶ ImportanceMatrix
  *
  * The matrix depends on checkpoint, chunks and options alone, not on the machines or on
- * interruptions. Read next: measure-coordinator.ts.
+ * interruptions. windows/calibrator.ts calls these steps. Read next: measure-coordinator.ts.
  */
 
 import type { RunEvent } from '../../../proto/events/events.ts';
@@ -18,7 +18,7 @@ import {
   expertCounts,
 } from '../../core/importance/coverage.ts';
 import { toBinary32 } from '../../core/importance/fixed-point.ts';
-import { gramBytes, withoutGram } from '../../core/importance/gram.ts';
+import { gramBytes } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
@@ -43,47 +43,39 @@ import type { FileChains } from '../proof/file-chains.ts';
 import { addSums } from '../shared/add-sums.ts';
 import { runFaults } from '../shared/faults.ts';
 import { addShares } from '../shared/machines.ts';
-import { RemoteGram } from '../shared/remote-gram.ts';
-import {
-  dropChecked,
-  findFinished,
-  finishedId,
-  isMatrixEvent,
-  keepFinished,
-} from '../sums/finished-matrices.ts';
-import { findGram, type GramStore, GramWriter, gramId } from '../sums/gram-store.ts';
+import { finishedId } from '../sums/finished-matrices.ts';
+import type { GramStore, GramWriter } from '../sums/gram-store.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
+  type Fetching,
   type MeasureContext,
   type MeasurePorts,
   type MeasureRequest,
   type Measuring,
   openFetching,
+  type Prepared,
   prepare,
 } from './prepare-measure.ts';
 
-/** A matrix that an earlier run has measured with the same inputs. */
-export interface Reused {
+export interface Measured {
   readonly matrix: ImportanceMatrix;
-  readonly measuredAt: Date;
+  /** Set if an earlier run has measured it with the same inputs. */
+  readonly measuredAt?: Date;
   /** The events that describe the calibration and the matrix. */
   readonly events: readonly RunEvent[];
-  readonly moments?: GramStore;
+  readonly moments?: GramStore | undefined;
   /** The id of the drafts, if any were written. It covers all inputs of the measurement. */
-  readonly draftId?: string;
-}
-
-export interface Measured extends Omit<Reused, 'measuredAt'> {
-  readonly measuredAt?: undefined;
+  readonly draftId?: string | undefined;
   readonly shares: readonly MeasureShare[];
   /** The closed chains, if machines have downloaded the weights themselves and outputs follow. */
-  readonly chains: FileChains | undefined;
-  /** Caches the matrix, and deletes everything that would resume the measurement. */
+  readonly chains?: FileChains | undefined;
+  /** Caches the matrix, and deletes the sums that would resume the measurement. */
   readonly forget: () => Promise<void>;
 }
 
 /** What a pass has left. */
 export interface PassResult extends Pick<Measured, 'shares' | 'chains'> {
+  readonly pass: Measuring;
   /** The number of chunks, excluding those that were left out. */
   readonly chunks: number;
   readonly sumsOf: (layer: number) => Promise<Uint8Array>;
@@ -125,89 +117,40 @@ export async function openMeasurement(
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
   const openGuests = once(() => guestsOf(request, prepared.id, ports));
-  return { request, ports, context, calibration, prepared, name, events, noting, openGuests };
-}
-
-/** The cached matrix, if it has the Gram matrices that are needed and no banned guest has made it. */
-export async function findMeasured(opened: OpenedMeasurement): Promise<Reused | undefined> {
-  const { request, ports, calibration, prepared, name, events, noting } = opened;
-  const needsGram = request.calibration.moments;
-  const finished = await findFinished(name, ports);
-  const moments = needsGram && (await findGram(gramId(ports.sha256, name), ports));
-  await opened.openGuests();
-  if (finished === undefined || (needsGram && !moments)) return undefined;
-  if (ports.offloading?.restsOn(finished.offloaded ?? []) === false) return undefined;
-  await prepared.files.drop();
-  await ports.offloading?.dropSums(prepared.id, async () => undefined);
-  for (const event of finished.events) noting(event);
-  await request.source.checkUnchanged();
-  const matrix = { ...finished.matrix, datasets: calibration.datasets };
-  return { matrix, measuredAt: finished.measuredAt, moments, events };
-}
-
-/** Runs all layers whose sums are not stored yet. @throws FaultError; the same request resumes it */
-export async function measure(opened: OpenedMeasurement): Promise<Measured> {
-  const { request, ports, context, calibration, prepared, name, events, noting } = opened;
-  const { report, drain } = context;
-  const { offloading } = ports;
-  const folder = request.calibration.moments && gramId(ports.sha256, name);
-  const guests = await opened.openGuests();
-  const others = ports.network?.peers().length ?? 0;
-  context.homes.provenance.noteResult(async () => {
-    await dropChecked(name, ports);
-    if (folder !== undefined) await (await ports.measurements.open(folder)).drop();
+  const describe = (own: Prepared, fetching: Fetching): Measuring => ({
+    ...own,
+    ...fetching,
+    stage: request.stage ?? 'measure',
+    variants: [{ ...own, source: request.source }],
+    calibration,
+    options: request.calibration,
+    keepsGramAtHomes: request.keepsGramAtHomes,
   });
-  const fetching = await openFetching(request, prepared, ports, context);
-  await offloading?.dropSums(prepared.id, (group) => fetching.store.drop(group));
-  const { source, calibration: options, stage = 'measure', keepsGramAtHomes } = request;
-  if (!keepsGramAtHomes) await fetching.store.dropAtHomes();
-  const variants = [{ ...prepared, source }];
-  const of = { ...prepared, ...fetching, stage, variants, calibration, options, keepsGramAtHomes };
+  const named = { calibration, prepared, name };
+  return { request, ports, context, ...named, events, noting, openGuests, describe };
+}
+
+/**
+ * Runs all layers at once. Only then can guests take groups, machines download their own layers, and the pass add chunks
+ * or leave some out by itself.
+ * @throws FaultError; the same request resumes it
+ */
+export async function measureAllLayers(
+  { request, ports, context, calibration, prepared, openGuests, describe }: OpenedMeasurement,
+  writer: GramWriter | undefined,
+): Promise<PassResult> {
+  const guests = await openGuests();
+  const others = ports.network?.peers().length ?? 0;
+  const of = describe(prepared, await openFetching(request, prepared, ports, context));
+  await ports.offloading?.dropSums(prepared.id, (group) => of.store.drop(group));
+  if (!of.keepsGramAtHomes) await of.store.dropAtHomes();
   // The downloaded weights are in this run's folder.
   if (of.chains !== undefined && context.resumes) context.homes.open(of.run);
   context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
-  const writer = folder === undefined ? undefined : new GramWriter(folder, ports, drain);
   const groups = groupSizes(calibration.chunks.length).length;
-  const sums = { store: of.store, model: of.model, groups };
   // Alone, this machine is never idle.
-  const stopWriting = others > 0 ? writer?.writeEarly(sums, ports.clock) : undefined;
-  const ran = await runPass(of, ports, context, guests).finally(stopWriting);
-  const { model, remote } = await findAtHomes(of, writer, opened);
-  const matrix = await matrixOf(ran, { ...of, model }, { ...ports, writer }, noting).catch(
-    async (error: unknown) => {
-      await ran.chains?.end(false);
-      throw error;
-    },
-  );
-  for (const event of sharesEvents([ran])) report(event);
-  await source.checkUnchanged();
-  const keep = once(() => {
-    const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
-    return keepFinished(name, { matrix, events: events.filter(isMatrixEvent), offloaded }, ports);
-  });
-  return {
-    matrix,
-    events,
-    shares: ran.shares,
-    chains: ran.chains,
-    forget: () => keep().then(() => prepared.files.drop()),
-    moments: await writer?.end(remote),
-  };
-}
-
-/** @returns the model without the Gram matrices that have stayed at their homes, and the way to fetch those */
-async function findAtHomes(
-  { store, model, run }: Measuring,
-  writer: GramWriter | undefined,
-  { ports, context: { homes } }: OpenedMeasurement,
-): Promise<{ readonly model: MeasuredModel; readonly remote?: RemoteGram }> {
-  const atHomes = await store.listAtHomes();
-  if (atHomes.size === 0) return { model };
-  for (const [layer, { entries }] of atHomes) writer?.expect(layer, entries);
-  const statistics = model.statistics.map((own, at) => (atHomes.has(at) ? withoutGram(own) : own));
-  const remote = new RemoteGram({ ...ports, provenance: homes.provenance });
-  remote.add(atHomes.values(), homes.open(run));
-  return { model: { ...model, statistics }, remote };
+  const stopWriting = others > 0 ? writer?.writeEarly({ ...of, groups }, ports.clock) : undefined;
+  return await runPass(of, ports, context, guests).finally(stopWriting);
 }
 
 async function guestsOf(
@@ -246,7 +189,8 @@ export async function runPass(
     const { leftOut, stateBytes, machines } = coordinator;
     await coordinator.own.stage.begun.drop();
     const sumsOf = (layer: number): Promise<Uint8Array> => coordinator.sumsOf(layer);
-    return { chunks: chunks - leftOut.size, sumsOf, shares: machines.shares(), chains, stateBytes };
+    const shares = machines.shares();
+    return { pass: of, chunks: chunks - leftOut.size, sumsOf, shares, chains, stateBytes };
   } finally {
     // If the bytes are invalid, every machine deletes them.
     await coordinator.close(of.chains?.isWorthless || isSealed);
@@ -267,17 +211,17 @@ export function sharesEvents(
 
 export async function matrixOf(
   { chunks, sumsOf }: Pick<PassResult, 'chunks' | 'sumsOf'>,
-  { model, calibration, options }: Pick<Measuring, 'model' | 'calibration' | 'options'>,
-  keeping: Keeping,
-  report: MeasureContext['report'],
+  model: MeasuredModel,
+  { request, ports, calibration, noting: report }: OpenedMeasurement,
+  writer: GramWriter | undefined,
 ): Promise<ImportanceMatrix> {
   const large = gramBytes(finalStatistics(model));
   if (large > GRAM_NOTICE_BYTES) {
     const text = `writing ${sizeText(large)} of Gram matrices to the data directory`;
     report({ type: 'notice', text });
   }
-  const { entries, experts, losses } = await finish(sumsOf, model, keeping);
-  if (experts.length > 0) report(coverageEvent(experts, options.minExpertTokens));
+  const { entries, experts, losses } = await finish(sumsOf, model, { ...ports, writer });
+  if (experts.length > 0) report(coverageEvent(experts, request.calibration.minExpertTokens));
   const perplexity = losses && perplexityOf(losses);
   if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
   const { datasets, chunkTokens: chunkSize } = calibration;

@@ -2,9 +2,9 @@
 
 import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
-import { type Measured, openMeasurement, type Reused } from '../pass/measure.ts';
+import { type Measured, openMeasurement } from '../pass/measure.ts';
 import { measureRequestOf } from '../pass/measure-source.ts';
-import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
+import { Calibrator } from '../windows/calibrator.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
 import { type ImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
@@ -15,7 +15,7 @@ import { digestMatrixInputs } from './tensor-inputs.ts';
 type CalibrationInputs = PassInputs & Pick<Run, 'text'>;
 
 /** @throws FaultError if the calibration could not finish */
-export async function beginCalibration(run: CalibrationInputs): Promise<OpenCalibration> {
+export async function beginCalibration(run: CalibrationInputs): Promise<Calibrator> {
   const { spec, source, described, text, windows, homes, ports, report, progress, drain } = run;
   const { request, calibration } = spec;
   assert(request.kind === 'quantize' && !!calibration && !!text, 'the run calibrates');
@@ -26,26 +26,21 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
     { ...ports, network: ports.network() },
     { report, progress, drain, homes, resumes: spec.sizes.length === 0 },
   );
-  const open = await openCalibrator(opened, windows);
-  // Repeating a finished command needs no space for sums.
-  if (open.cached !== undefined) return open;
+  const calibrator = await Calibrator.open(opened, windows);
   const { disk } = run.strategy;
-  requireSpace([...disk.required, ...disk.calibration]);
-  return open;
+  // Repeating a finished command needs no space for sums.
+  if (calibrator.cached === undefined) requireSpace([...disk.required, ...disk.calibration]);
+  return calibrator;
 }
 
-export async function saveImatrix(
-  run: CalibrationInputs,
-  result: Measured | Reused,
-): Promise<Imatrix> {
+export async function saveImatrix(run: CalibrationInputs, measured: Measured): Promise<Imatrix> {
   const { spec, described, text, homes, ports, report } = run;
   assert(
     spec.request.kind === 'quantize' && !!spec.calibration && !!text,
     'only a quantization calibrates',
   );
-  const { matrix, measuredAt, moments, draftId } = result;
-  const measured = result.measuredAt === undefined ? result : undefined;
-  homes.endLater(measured?.chains);
+  const { matrix, measuredAt, moments, chains } = measured;
+  homes.endLater(chains);
   const written = await writeImatrix(matrix, imatrixFile(run), ports, measuredAt);
   const inputs = digestMatrixInputs(
     spec.calibration,
@@ -56,13 +51,13 @@ export async function saveImatrix(
   await recordSingleOutput(written.path, inputs, ports);
   const replacesEarlier = ports.offloading?.noteImatrix(written.sha256);
   report(written);
-  if (measured !== undefined) {
+  if (measuredAt === undefined) {
     const { file: name } = ports.splitPath(written.path);
     homes.provenance.noteResult(() => ports.openFolder(spec.outDir).remove(name));
   }
   const importance = await toImportance(matrix, spec.request, described, ports);
-  const events = [...result.events, written];
-  return { importance, moments, measured, draftId, replacesEarlier, events };
+  const events = [...measured.events, written];
+  return { importance, moments, measured, replacesEarlier, events };
 }
 
 function imatrixFile({ spec, described, ports }: CalibrationInputs): ImatrixPlace {

@@ -16,8 +16,8 @@ import type { Outputs } from '../../core/run/outputs.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';
+import type { Calibrator } from '../windows/calibrator.ts';
 import { WindowBlocks, type WindowImatrix } from '../windows/window-blocks.ts';
-import type { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import { findOutputs } from './check-outputs.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { findForeign, type OpenOutputs, type OutputInputs, openOutputs } from './open-outputs.ts';
@@ -32,19 +32,20 @@ export interface Drafts {
   close(isWrong: boolean): Promise<void>;
 }
 
-/** Returns undefined if other files have the names of all outputs. */
+/** Returns undefined for a single window, or if other files have the names of all outputs. */
 export async function openDrafts(
   run: DraftInputs,
   outputs: Outputs,
-  calibrator: WindowedCalibrator,
+  calibrator: Calibrator,
 ): Promise<Drafts | undefined> {
-  const { spec, homes } = run;
+  const [{ spec, homes }, { draftId }] = [run, calibrator];
+  if (draftId === undefined) return undefined;
   const blank = spec.importance && { ...spec.importance, chunks: calibrator.chunks };
   const overwrite = spec.request.overwrite || homes.provenance.hasStaleOutputs;
-  const drafts = await planDrafts(run, outputs.plan(blank), calibrator.id, overwrite);
+  const drafts = await planDrafts(run, outputs.plan(blank), draftId, overwrite);
   if (drafts.outputs.length === 0) return undefined;
   const open = await openOutputs(run, drafts, overwrite);
-  const seeds = drafts.outputs.map((output) => draftSeed(run, calibrator.id, output));
+  const seeds = drafts.outputs.map((output) => draftSeed(run, draftId, output));
   const kept = { seeds, on: new Set(run.strategy.keptBlockBytes?.keys()) };
   return {
     blocks: new WindowBlocks({ ...open.request, kept }, (window) =>
@@ -55,7 +56,8 @@ export async function openDrafts(
 }
 
 /** Tells the outputs of a plan which drafts they can take over. */
-export function withDrafts(run: DraftInputs, blocks: BlockPlan, { draftId }: Imatrix): BlockPlan {
+export function withDrafts(run: DraftInputs, blocks: BlockPlan, { measured }: Imatrix): BlockPlan {
+  const draftId = measured?.draftId;
   if (draftId === undefined) return blocks;
   const { plan, outputs } = blocks;
   const known = plan.outputs.map((output, at) => {
@@ -129,7 +131,7 @@ async function erase({ opened, directory }: OpenOutputs): Promise<void> {
 /** @param blank says which tensors the filters of the request leave an entry; a probe has none */
 async function readWindow(
   { described, ports }: DraftInputs,
-  calibrator: WindowedCalibrator,
+  calibrator: Calibrator,
   blank: Importance | undefined,
   window: LayerWindow,
 ): Promise<WindowImatrix> {

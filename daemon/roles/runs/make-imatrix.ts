@@ -9,39 +9,30 @@ import { noticeEvent } from '../../../proto/events/notices.ts';
 import type { TensorInputs } from '../../../proto/formats/output-records.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
-import { type Disk, missingSpace } from '../../core/estimate/disk-space.ts';
+import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { statisticsOf } from '../../core/importance/show-statistics.ts';
 import { hideNames } from '../../core/importance/text-names.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import { calibrationBytes, matrixBytes } from '../../core/run/disk-use.ts';
-import type { PassSpec } from '../../core/run/passes.ts';
 import { planPass } from '../../core/run/passes.ts';
 import { ALL_LAYERS } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import { Homes } from '../pass/homes.ts';
-import {
-  findMeasured,
-  type Measured,
-  measure,
-  type OpenedMeasurement,
-  openMeasurement,
-  type Reused,
-} from '../pass/measure.ts';
+import { type Measured, openMeasurement } from '../pass/measure.ts';
 import { measuredOf, measureRequestOf } from '../pass/measure-source.ts';
 import type { MeasureContext } from '../pass/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { Calibrator } from '../windows/calibrator.ts';
 import { openPassWindows } from '../windows/pass-windows.ts';
 import { calibrate } from '../windows/window-loop.ts';
-import { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
-import { isSingle, type Windows } from '../windows/windows.ts';
+import { singleWindow } from '../windows/windows.ts';
 import { checkMatrix } from './check-outputs.ts';
 import {
   describeMove,
@@ -99,7 +90,7 @@ export async function makeImatrix(
       report(event);
     }
     if (showStatistics) report({ type: 'statistics', ...statisticsOf(file, matrix) });
-    if (measured?.measuredAt === undefined) await measured?.forget();
+    await measured?.forget();
     await source?.remote?.forget(false);
   } finally {
     homes.close(false);
@@ -117,7 +108,7 @@ async function measureAlone(
   source: Source,
   ports: RunPorts,
   context: MeasureContext,
-): Promise<{ readonly measured: Measured | Reused; readonly inputs: TensorInputs | undefined }> {
+): Promise<{ readonly measured: Measured; readonly inputs: TensorInputs | undefined }> {
   const { report, progress, drain } = context;
   const { directory, file } = ports.splitPath(request.out);
   const described = await describeSource(source, request, ports, drain);
@@ -129,7 +120,23 @@ async function measureAlone(
   const text = await openCalibration(calibration, described.whole, ports, drain);
   const pass = planPass(forward, described.whole, calibration, text.calibration.chunks.length);
   requireMemory(pass, false, ports);
-  await placeWork({ request, source, described, pass, directory }, ports);
+  const [data, out] = [
+    await findDisk(ports.dataDirectory, ports),
+    await findDisk(directory, ports),
+  ];
+  const isShared = workersDownload(request, source, ports);
+  const downloadBytes = isShared ? 0 : await undownloadedBytes(source, described);
+  const workers = ports.network()?.peers().length ?? 0;
+  const listParts = (disk: WrittenPart['disk']): WrittenPart[] => [
+    { name: 'download', bytes: downloadBytes, disk },
+    { name: 'sums', bytes: calibrationBytes(pass, workers, ALL_LAYERS), disk },
+    { name: 'matrix', bytes: matrixBytes(pass), disk: out },
+  ];
+  const isShort = missingSpace(listParts(data)) !== undefined;
+  if (ports.movedWork === 'nothing' && data && out && isShort && !missingSpace(listParts(out))) {
+    const why = describeMove(data, out, downloadBytes > 0);
+    await moveWork(new MoveWork(why, directory, downloadBytes > 0), source);
+  }
   const digests = await fingerprint(source, model, files, progress, drain);
   // The sum with other matrices also depends on those.
   const inputs =
@@ -140,66 +147,15 @@ async function measureAlone(
     await checkMatrix({ directory, file }, text.calibration, async () => inputs, ports);
   const job = measureRequestOf(request, text, described, digests, source);
   const opened = await openMeasurement(job, { ...ports, network: ports.network() }, context);
-  const cached = await findMeasured(opened);
-  if (cached === undefined) {
-    const [data, out] = [
-      await findDisk(ports.dataDirectory, ports),
-      await findDisk(directory, ports),
-    ];
-    const isShared = workersDownload(request, source, ports);
-    const workers = ports.network()?.peers().length ?? 0;
-    requireSpace([
-      {
-        name: 'download',
-        bytes: isShared ? 0 : await undownloadedBytes(source, described),
-        disk: data,
-      },
-      { name: 'sums', bytes: calibrationBytes(pass, workers, ALL_LAYERS), disk: data },
-      { name: 'matrix', bytes: matrixBytes(pass), disk: out },
-    ]);
-  }
-  const windows = await openPassWindows({ source, described }, pass, ports, context);
-  return { measured: cached ?? (await measureIn(windows, opened)), inputs };
-}
-
-interface PlacedWork {
-  readonly request: MakeImatrixRequest;
-  readonly source: Source;
-  readonly described: DescribedSource;
-  readonly pass: PassSpec;
-  /** The folder of the matrix. */
-  readonly directory: string;
-}
-
-/** @throws MoveWork if the download and the sums fit only on the drive of the matrix */
-async function placeWork(
-  { request, source, described, pass, directory }: PlacedWork,
-  ports: RunPorts,
-): Promise<void> {
-  const data = await findDisk(ports.dataDirectory, ports);
-  const out = await findDisk(directory, ports);
-  if (ports.movedWork !== 'nothing' || !data || !out || data.id === out.id) return;
-  const isShared = workersDownload(request, source, ports);
-  const download = isShared ? 0 : await undownloadedBytes(source, described);
-  const sums = calibrationBytes(pass, ports.network()?.peers().length ?? 0, ALL_LAYERS);
-  const fits = (disk: Disk, bytes: number): boolean =>
-    missingSpace([{ name: 'sums', bytes, disk }]) === undefined;
-  if (fits(data, download + sums) || !fits(out, download + sums + matrixBytes(pass))) return;
-  const text = describeMove(data, out, download > 0);
-  await moveWork(new MoveWork(text, directory, download > 0), source);
-}
-
-async function measureIn(windows: Windows, opened: OpenedMeasurement): Promise<Measured | Reused> {
-  const { request, prepared, context } = opened;
-  const isAdaptive = request.calibration.minExpertTokens !== undefined;
   // Sums are stored there only by a measurement that has begun in one window.
-  if (isSingle(windows) || isAdaptive || (await prepared.files.list()).length > 0)
-    return await measure(opened);
-  const calibrator = await WindowedCalibrator.open(opened, windows);
-  const result = await calibrate(
-    { calibrator, cached: undefined, windows, homes: context.homes },
-    [],
-  );
-  if (result.measuredAt !== undefined) return result;
-  return { ...result, forget: () => result.forget().then(() => calibrator.drop()) };
+  const isBegun = (await opened.prepared.files.list()).length > 0;
+  const windows =
+    isBegun || calibration.minExpertTokens !== undefined
+      ? singleWindow
+      : await openPassWindows({ source, described }, pass, ports, context);
+  const calibrator = await Calibrator.open(opened, windows);
+  if (calibrator.cached === undefined) requireSpace(listParts(data));
+  const result = await calibrate(calibrator);
+  const forget = () => result.forget().then(() => calibrator.drop());
+  return { measured: { ...result, forget }, inputs };
 }

@@ -21,7 +21,7 @@ import { isEmbedder } from '../../core/advice/model-use.ts';
 import type { Outputs, OutputsRequest } from '../../core/run/outputs.ts';
 import { comparesPlainTypes } from '../../core/run/strategy.ts';
 import { withGivenMmproj } from '../inputs/open-encoders.ts';
-import type { Measured, Reused } from '../pass/measure.ts';
+import type { Measured } from '../pass/measure.ts';
 import { withoutUnverified } from '../proof/quarantine.ts';
 import { doneEvent } from '../shared/progress.ts';
 import type { BadChunks, Calibrator } from '../windows/calibrator.ts';
@@ -33,7 +33,6 @@ import {
   type WindowImatrix,
 } from '../windows/window-blocks.ts';
 import { calibrate, runWindows } from '../windows/window-loop.ts';
-import { type OpenCalibration, WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
@@ -158,7 +157,7 @@ async function quantize(
   onPlanned: (() => Promise<void>) | undefined,
 ): Promise<RunResult> {
   const blocks = withDrafts(run, await planBlocks(run, outputs, imatrix), imatrix);
-  if (imatrix.draftId !== undefined) await dropOutgrownDrafts(run, outputs, blocks.outputs);
+  if (imatrix.measured?.draftId) await dropOutgrownDrafts(run, outputs, blocks.outputs);
   await onPlanned?.();
   const open = await openFinalOutputs(run, blocks, imatrix);
   try {
@@ -178,7 +177,7 @@ async function probe(run: Run): Promise<Chosen> {
   if (opened === undefined)
     return { outputs, imatrix: { importance: undefined, events: [] }, calibrators: [] };
   const imatrix = await finishProbe(run, calibrateAndQuantize(run, opened, outputs));
-  return { outputs, imatrix, calibrators: [opened.calibrator] };
+  return { outputs, imatrix, calibrators: [opened] };
 }
 
 /** The types are known before the calibration, so that each window is quantized at once. */
@@ -217,49 +216,42 @@ async function search(run: Run, lookahead: Lookahead): Promise<Searched> {
   const steps = await beginSearch(run);
   if (!spec.hasShortPass)
     return { outputs: await chooseTypes(run, spec.importance), calibrators: [] };
-  const shortPass = await beginShortPass(run, steps);
+  const { calibrator, estimateImportance } = await beginShortPass(run, steps);
   const overlaps = overlapsPasses(run);
   const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
   const joinReference = overlaps ? lookahead.start(runReference) : undefined;
   // The first sweep of a pipelined stream waits for the download, so its machines have time for more.
   const hasTime = windows.overlap === 'all' && windows.deletesFiles && probes.length > 0;
   const ahead = leaveHeads(run, [...probes, ...(hasTime ? await referenceTasks(run) : [])]);
-  const importance = await shortPass.estimateImportance(await calibrate(shortPass, ahead));
+  const measured = await calibrate(calibrator, () => runWindows(calibrator, { calibrator, ahead }));
+  const importance = await estimateImportance(measured);
   const outputs = await chooseTypes(run, importance);
-  return { outputs, calibrators: [shortPass.calibrator], joinCalibration, joinReference };
+  return { outputs, calibrators: [calibrator], joinCalibration, joinReference };
 }
 
 /** @param outputs are quantized meanwhile, if the run has several windows */
-async function calibrateAll(run: Run, outputs?: Outputs, opened?: OpenCalibration) {
-  const calibration = opened ?? (await beginCalibration(run));
-  const measured = outputs
-    ? await calibrateAndQuantize(run, calibration, outputs)
-    : await calibrate(calibration, []);
-  return { calibrator: calibration.calibrator, measured };
+async function calibrateAll(run: Run, outputs?: Outputs, opened?: Calibrator) {
+  const calibrator = opened ?? (await beginCalibration(run));
+  return { calibrator, measured: await calibrateAndQuantize(run, calibrator, outputs) };
 }
 
 /** Quantizes each window into drafts before its Gram matrices and files are deleted. A single window deletes nothing. */
-async function calibrateAndQuantize(
+function calibrateAndQuantize(
   run: Run,
-  calibration: OpenCalibration,
-  outputs: Outputs,
-): Promise<Measured | Reused> {
-  const { calibrator, cached } = calibration;
-  if (cached || !(calibrator instanceof WindowedCalibrator))
-    return await calibrate(calibration, []);
-  while (!calibrator.isFinished) {
-    const drafts = await openDrafts(run, outputs, calibrator);
+  calibrator: Calibrator,
+  outputs: Outputs | undefined,
+): Promise<Measured> {
+  return calibrate(calibrator, async () => {
+    const drafts = outputs && (await openDrafts(run, outputs, calibrator));
     let bad: BadChunks | undefined;
     try {
       const ahead = drafts && !run.strategy.defersScore ? await referenceTasks(run) : [];
-      bad = await runWindows(run, { calibrator, blocks: drafts?.blocks, ahead });
+      bad = await runWindows(calibrator, { calibrator, blocks: drafts?.blocks, ahead });
+      return bad;
     } finally {
       await drafts?.close(bad !== undefined || run.homes.provenance.hasTaintedPasses);
     }
-    if (bad !== undefined) await calibrator.restart(bad);
-  }
-  await verifyWeights(run.windows);
-  return await calibrator.finish();
+  });
 }
 
 /** Quantizes the windows that the drafts lack. If it can, `seal` does that, so that each output is sealed as soon as it is complete. */

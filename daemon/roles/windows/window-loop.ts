@@ -7,7 +7,7 @@
  *   blocks:                 │ window 0             │      │ window 1             │
  */
 
-import type { Measured, Reused } from '../pass/measure.ts';
+import type { Measured } from '../pass/measure.ts';
 import { BadChunks, type Calibrator } from './calibrator.ts';
 import {
   endWindow,
@@ -18,14 +18,13 @@ import {
   type WindowTask,
 } from './sweep.ts';
 import type { WindowBlocks } from './window-blocks.ts';
-import type { OpenCalibration } from './windowed-calibrator.ts';
 import { verifyWeights } from './windows.ts';
 
 interface WindowWork {
   readonly calibrator?: Calibrator | undefined;
   readonly blocks?: WindowBlocks | undefined;
   /** The passes of later stages, which share this sweep. */
-  readonly ahead: readonly WindowTask[];
+  readonly ahead?: readonly WindowTask[];
 }
 
 // One is being quantized, one waits for that with its Gram matrices, and one is being calibrated.
@@ -34,7 +33,7 @@ const STAGGERED_WINDOWS = 3;
 /** The loop of every run. @returns the reason if it has to restart */
 export async function runWindows(
   context: SweepContext,
-  { calibrator, blocks, ahead }: WindowWork,
+  { calibrator, blocks, ahead = [] }: WindowWork,
 ): Promise<BadChunks | undefined> {
   const firstRefined = context.windows.all.find((window) => blocks?.needsGram(window));
   const calibration = await calibrator?.createTask(firstRefined);
@@ -67,7 +66,7 @@ export async function runWindows(
     if (isStaggered) await Promise.allSettled([computing]);
     if (planned) await blocks?.make(planned, homes);
     await endWindow(open);
-    await calibration?.dropGram?.(window);
+    await calibration?.dropGram(window);
   };
 
   try {
@@ -79,16 +78,16 @@ export async function runWindows(
   }
 }
 
+/** @param sweepOnce runs the calibrator's windows, with any work that shares them */
 export async function calibrate(
-  calibration: OpenCalibration,
-  ahead: readonly WindowTask[],
-): Promise<Measured | Reused> {
-  const { calibrator, cached } = calibration;
-  while (cached === undefined && !calibrator.isFinished) {
-    const bad = await runWindows(calibration, { calibrator, ahead });
+  calibrator: Calibrator,
+  sweepOnce = () => runWindows(calibrator, { calibrator }),
+): Promise<Measured> {
+  if (calibrator.cached !== undefined) return calibrator.cached;
+  while (!calibrator.isFinished) {
+    const bad = await sweepOnce();
     if (bad !== undefined) await calibrator.restart(bad);
   }
-  if (cached !== undefined) return cached;
-  await verifyWeights(calibration.windows);
+  await verifyWeights(calibrator.windows);
   return await calibrator.finish();
 }

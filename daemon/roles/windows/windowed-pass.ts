@@ -9,7 +9,7 @@
 import type { Report } from '../../../proto/events/events.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
+import { ALL_LAYERS, type LayerRange, type LayerWindow } from '../../core/run/windows.ts';
 import { Waiters } from '../../util/waiters.ts';
 import type { Homes } from '../pass/homes.ts';
 import { type PassResult, runPass } from '../pass/measure.ts';
@@ -51,17 +51,11 @@ export class WindowedPass {
     ports: MeasurePorts,
     context: MeasureContext,
   ): Promise<WindowedPass> {
-    const folder = ['activations', pass.id, ...(pass.leftOut ?? [])];
-    const opened = new WindowedPass(
-      pass,
-      await CheckedFiles.open(folder, ports),
-      windows,
-      ports,
-      context,
-    );
+    const activations = await CheckedFiles.open(['activations', pass.id], ports);
+    const opened = new WindowedPass(pass, activations, windows, ports, context);
     opened.boundary = await opened.#activations.readJson(BOUNDARY, 0);
     const canResume =
-      opened.isFinished || windows.some((each) => opened.#startOf(each) === opened.boundary);
+      opened.isFinished || windows.some((each) => opened.layersOf(each).from === opened.boundary);
     if (!canResume) await opened.drop();
     return opened;
   }
@@ -82,9 +76,15 @@ export class WindowedPass {
     this.#context.progress.addEarlier(calibration.chunks.length * this.boundary);
   }
 
+  /** The layers that it runs in a window. A single window has all that are left. */
+  layersOf(window: LayerWindow): LayerRange {
+    const from = window === ALL_LAYERS ? this.boundary : window.from;
+    return { from, to: Math.min(window.to, this.pass.model.layers.length) };
+  }
+
   needs(window: LayerWindow): boolean {
-    const from = this.#startOf(window);
-    return this.boundary <= from && from < this.#endOf(window);
+    const { from, to } = this.layersOf(window);
+    return this.boundary <= from && from < to;
   }
 
   /** Its results are in the pass's store. They count once `advance` has been called. */
@@ -109,11 +109,13 @@ export class WindowedPass {
 
   /** Records that the window is done, and deletes the activations before it. */
   async advance(window: LayerWindow): Promise<void> {
-    const to = this.#endOf(window);
+    const { to } = this.layersOf(window);
     await this.#activations.writeJson(BOUNDARY, to);
     this.boundary = to;
     // The next window may be writing its own.
-    const next = this.#windows.filter(({ from }) => from === to).map((each) => this.#endOf(each));
+    const next = this.#windows
+      .filter(({ from }) => from === to)
+      .map((each) => this.layersOf(each).to);
     const chunks = chunkNumbers(this.pass);
     const states = [to, ...next].flatMap((boundary) =>
       chunks.map((chunk) => `${boundary}/${chunk}`),
@@ -127,16 +129,8 @@ export class WindowedPass {
     await this.#activations.drop();
   }
 
-  #startOf(window: LayerWindow): number {
-    return window === ALL_LAYERS ? this.boundary : window.from;
-  }
-
-  #endOf({ to }: LayerWindow): number {
-    return Math.min(to, this.pass.model.layers.length);
-  }
-
   #passWindow(window: LayerWindow, { earlierWindow }: Homes): PassWindow | undefined {
-    const [from, to] = [this.#startOf(window), this.#endOf(window)];
+    const { from, to } = this.layersOf(window);
     if (from === 0 && to === this.pass.model.layers.length) return undefined;
     const activations = this.#activations;
     return {

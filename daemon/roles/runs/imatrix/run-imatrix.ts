@@ -22,10 +22,8 @@ export interface Imatrix {
   readonly probed?: ProbedPeaks | undefined;
   /** Set if outputs are refined. */
   readonly moments?: GramStore | undefined;
-  /** Set if this run has computed it. */
+  /** Set unless it was given. */
   readonly measured?: Measured | undefined;
-  /** Set if outputs were written as drafts while it was computed. */
-  readonly draftId?: string | undefined;
   /** Whether the run has restarted, and had another imatrix before. */
   readonly replacesEarlier?: boolean;
   /** What was reported about the calibration and its matrix, for the card of a release. */

@@ -10,15 +10,15 @@ import { F16_MAX } from '../../../core/importance/overflow.ts';
 import { PROBE } from '../../../core/run/overflow-probe.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
 import { useMatrix } from '../../inputs/open-imatrix.ts';
-import { type Measured, openMeasurement, type Reused } from '../../pass/measure.ts';
+import { type Measured, openMeasurement } from '../../pass/measure.ts';
 import { measureFaults } from '../../pass/measure-faults.ts';
 import { measureRequestOf } from '../../pass/measure-source.ts';
-import { type OpenCalibration, openCalibrator } from '../../windows/windowed-calibrator.ts';
+import { Calibrator } from '../../windows/calibrator.ts';
 import type { Imatrix } from '../imatrix/run-imatrix.ts';
 import type { PassInputs } from '../open-run.ts';
 
 /** Undefined if quantd cannot tokenize for this model, which is no reason to refuse a plain type. */
-export async function beginProbe(run: PassInputs): Promise<OpenCalibration | undefined> {
+export async function beginProbe(run: PassInputs): Promise<Calibrator | undefined> {
   const { spec, source, described, windows, homes, ports, progress, drain } = run;
   // The tables and notices of a calibration would say nothing about a few tokens.
   const report: Report = (event) => {
@@ -38,29 +38,25 @@ export async function beginProbe(run: PassInputs): Promise<OpenCalibration | und
     { ...ports, network: ports.network(), offloading: undefined },
     { report, progress, drain, homes, resumes: true },
   );
-  return await openCalibrator(opened, windows);
+  return await Calibrator.open(opened, windows);
 }
 
 /** @param pass its result is undefined if the model itself computes NaN, which no type can change */
-export async function finishProbe(
-  run: PassInputs,
-  pass: Promise<Measured | Reused>,
-): Promise<Imatrix> {
+export async function finishProbe(run: PassInputs, pass: Promise<Measured>): Promise<Imatrix> {
   const { described, homes, ports } = run;
-  const result = await pass.catch((error: unknown) => {
+  const measured = await pass.catch((error: unknown) => {
     if (!(error instanceof FaultError) || error.kind !== measureFaults.nothingLeft) throw error;
     noteUnprobed(run, error);
   });
-  if (result === undefined) return { importance: undefined, events: [] };
-  const measured = result.measuredAt === undefined ? result : undefined;
-  homes.endLater(measured?.chains);
+  if (measured === undefined) return { importance: undefined, events: [] };
+  homes.endLater(measured.chains);
   const unnamed = { file: '', given: '', filters: { include: [], exclude: [] } };
-  const { tensors } = await useMatrix(result.matrix, unnamed, described.model.tensors, ports);
+  const { tensors } = await useMatrix(measured.matrix, unnamed, described.model.tensors, ports);
   const large = [...tensors].flatMap(([name, { peak = 0 }]): [string, number][] =>
     peak > F16_MAX ? [[name, Math.ceil(peak)]] : [],
   );
   const probed = large.length === 0 ? undefined : Object.fromEntries(large);
-  return { importance: undefined, probed, measured, draftId: result.draftId, events: [] };
+  return { importance: undefined, probed, measured, events: [] };
 }
 
 function noteUnprobed({ report }: PassInputs, { message }: FaultError): void {

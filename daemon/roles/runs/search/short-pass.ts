@@ -5,16 +5,17 @@ import { runId } from '../../../core/ids/unit-id.ts';
 import type { Importance, TensorImportance } from '../../../core/importance/importance.ts';
 import { excerptOf, SHORT_PASS_TOKENS } from '../../../core/mix/probes.ts';
 import { assert } from '../../../util/assert.ts';
-import { type Measured, openMeasurement, type Reused } from '../../pass/measure.ts';
+import { type Measured, openMeasurement } from '../../pass/measure.ts';
 import { measureRequestOf } from '../../pass/measure-source.ts';
-import { type OpenCalibration, openCalibrator } from '../../windows/windowed-calibrator.ts';
+import { Calibrator } from '../../windows/calibrator.ts';
 import { singleWindow } from '../../windows/windows.ts';
 import { toImportance } from '../imatrix/run-imatrix.ts';
 import type { PassInputs, Run } from '../open-run.ts';
 import { beginPart } from './search-part.ts';
 
-interface ShortPass extends OpenCalibration {
-  estimateImportance(result: Measured | Reused): Promise<Importance>;
+interface ShortPass {
+  readonly calibrator: Calibrator;
+  readonly estimateImportance: (result: Measured) => Promise<Importance>;
 }
 
 /** @param steps its share of the search's progress bar */
@@ -61,10 +62,10 @@ export async function beginShortPass(
     entry.tokensMin === undefined ? entry : { ...entry, tokensMin: entry.tokensMin * times };
   return {
     // A pass without Gram matrices stores less in one window.
-    ...(await openCalibrator(opened, windows.sharesSweeps ? windows : singleWindow)),
+    calibrator: await Calibrator.open(opened, windows.sharesSweeps ? windows : singleWindow),
     estimateImportance: async (result) => {
       end();
-      if (result.measuredAt === undefined) await result.forget();
+      await result.forget();
       const importance = await toImportance(result.matrix, request, described, ports);
       const tensors = new Map([...importance.tensors].map(([name, entry]) => [name, scale(entry)]));
       return { ...importance, tensors };
