@@ -218,19 +218,6 @@ export async function prepare(
   return await preparePass(pass, calibration, ports, report);
 }
 
-function namesOf(
-  { forward, model, description }: Pass & Pick<Prepared, 'description'>,
-  { digest }: Calibration,
-  { sha256, selfTests }: MeasurePorts,
-) {
-  const fields = [CONTRACT, 'measure', sha256(description), digest];
-  return {
-    fields,
-    inputs: runId(sha256, fields),
-    arithmetic: arithmeticOf(sha256, forward, model, selfTests.operations),
-  };
-}
-
 /** The description of the model that is sent to other machines. */
 export async function describePass(
   {
@@ -255,7 +242,7 @@ export async function preparePass(
   ports: MeasurePorts,
   report: MeasureContext['report'],
 ): Promise<Prepared> {
-  const { forward, model, tensors, fileDigests, purpose } = pass;
+  const { forward, model, tensors, fileDigests, description, purpose } = pass;
   const sources = (weights: Parameters<typeof weightSources>[0]): WeightSource[] =>
     weightSources(weights, tensors, fileDigests);
   const { embedding } = forward;
@@ -264,8 +251,10 @@ export async function preparePass(
     ...embedding.layer.weights,
   ]);
   const named = new Map(embeddings.map((each) => [each.weight.tensor, each]));
-  const { sha256, measurements } = ports;
-  const names = namesOf(pass, calibration, ports);
+  const { sha256, measurements, selfTests } = ports;
+  const fields = [CONTRACT, 'measure', sha256(description), calibration.digest];
+  const arithmetic = arithmeticOf(sha256, forward, model, selfTests.operations);
+  const names = { inputs: runId(sha256, fields), arithmetic };
   await dropOtherSums(names, { measurements, sha256 }, report);
   const id = sumsId(names);
   return {
@@ -278,7 +267,7 @@ export async function preparePass(
     },
     embedding: embeddings,
     id,
-    fields: [...names.fields, names.arithmetic, purpose, ...(ports.undoLog?.generation ?? [])],
+    fields: [...fields, arithmetic, purpose, ...(ports.undoLog?.generation ?? [])],
     files: await measurements.open(id),
   };
 }
@@ -307,7 +296,8 @@ export async function openFetching(
   { progress, drain, resumes }: Pick<MeasureContext, 'progress' | 'drain'> & { resumes?: boolean },
 ): Promise<Fetching> {
   const { source, described, fileDigests, keepSource } = request;
-  const store = await openSums({ files, model }, ports);
+  const local = await localFetching({ files, model, fields }, ports);
+  const { store } = local;
   const wanted = {
     id,
     fields,
@@ -326,5 +316,5 @@ export async function openFetching(
   }
   await fetchSource(source, described, progress, drain);
   await settleSums(wanted, ports);
-  return { run: runId(ports.sha256, fields), chains, store, isRunOn: () => false };
+  return local;
 }

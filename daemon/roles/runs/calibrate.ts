@@ -1,9 +1,12 @@
 /** Prepares the calibration of a run, and writes its imatrix. run.ts takes it through the windows in between. */
 
+import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
+import type { OpenedCalibration } from '../inputs/open-calibration.ts';
 import { type Measured, openMeasurement } from '../pass/measure.ts';
 import { measureRequestOf } from '../pass/measure-source.ts';
+import type { MeasureContext, MeasureRequest } from '../pass/prepare-measure.ts';
 import { Calibrator } from '../windows/calibrator.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
@@ -14,19 +17,37 @@ import { digestMatrixInputs } from './tensor-inputs.ts';
 
 type CalibrationInputs = PassInputs & Pick<Run, 'text'>;
 
+interface CalibrationPass
+  extends Pick<MeasureRequest, 'stage' | 'keepsGramAtHomes'>,
+    Pick<MeasureContext, 'resumes'> {
+  readonly calibration: CalibrationRequest;
+  readonly text: OpenedCalibration;
+  /** Guests could only delay a short pass. */
+  readonly isShort?: true;
+}
+
+/** Opens a pass that measures the run's source: the calibration, the short pass of a search, or a probe. */
+export async function openCalibrator(
+  { spec, source, described, digests, windows, homes, ports, report, progress, drain }: PassInputs,
+  { calibration, text, isShort, resumes, ...options }: CalibrationPass,
+): Promise<Calibrator> {
+  const request = { ...spec.request, calibration };
+  const opened = await openMeasurement(
+    { ...measureRequestOf(request, text, described, await digests(), source), ...options },
+    { ...ports, network: ports.network(), offloading: isShort ? undefined : ports.offloading },
+    { report, progress, drain, homes, resumes },
+  );
+  return await Calibrator.open(opened, windows);
+}
+
 /** @throws FaultError if the calibration could not finish */
 export async function beginCalibration(run: CalibrationInputs): Promise<Calibrator> {
-  const { spec, source, described, text, windows, homes, ports, report, progress, drain } = run;
-  const { request, calibration } = spec;
-  assert(request.kind === 'quantize' && !!calibration && !!text, 'the run calibrates');
-  const digests = await run.digests();
-  const wanted = measureRequestOf({ ...request, calibration }, text, described, digests, source);
-  const opened = await openMeasurement(
-    { ...wanted, keepsGramAtHomes: spec.keepsGramAtHomes && !homes.provenance.hasLostGram },
-    { ...ports, network: ports.network() },
-    { report, progress, drain, homes, resumes: spec.sizes.length === 0 },
-  );
-  const calibrator = await Calibrator.open(opened, windows);
+  const { spec, text, homes } = run;
+  const { calibration } = spec;
+  assert(calibration !== undefined && text !== undefined, 'the run calibrates');
+  const keepsGramAtHomes = spec.keepsGramAtHomes && !homes.provenance.hasLostGram;
+  const resumes = spec.sizes.length === 0;
+  const calibrator = await openCalibrator(run, { calibration, text, keepsGramAtHomes, resumes });
   const { disk } = run.strategy;
   // Repeating a finished command needs no space for sums.
   if (calibrator.cached === undefined) requireSpace([...disk.required, ...disk.calibration]);

@@ -18,6 +18,7 @@ import {
   type OutputExtents,
   outputExtents,
 } from '../../core/plan/extent-list.ts';
+import { totalBytes } from '../../core/run/byte-ranges.ts';
 import type { Clock, Kernels, OutputDirectory, OutputFile, Source } from '../../ports/index.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { AssembledOutput } from '../outputs/output-assembler.ts';
@@ -131,7 +132,10 @@ class Copying {
     this.#report = report;
     this.#drain = drain;
     this.#progress = new Progress(ports.clock, report);
-    const largest = copy.files.reduce((most, { extents }) => Math.max(most, sum(extents)), 0);
+    const largest = copy.files.reduce(
+      (most, { extents }) => Math.max(most, totalBytes(extents)),
+      0,
+    );
     const bytes = Math.min(COPY_BYTES_MAX, largest);
     this.#buffers = Array.from({ length: LANES }, () => new Uint8Array(bytes));
   }
@@ -144,7 +148,7 @@ class Copying {
       id: copyId(this.#ports.sha256, file, this.#copy.inputsId),
     }));
     const replaced = await this.#examine(outputs);
-    const sourceBytes = sum(files.flatMap(({ extents }) => extents));
+    const sourceBytes = totalBytes(files.flatMap(({ extents }) => extents));
     this.#progress.begin('copy', sourceBytes);
     // One at a time: there may be many parts, but few files can be open.
     for (const [index, output] of outputs.entries()) {
@@ -291,8 +295,4 @@ interface CopyOutput extends Omit<CopiedFile, 'extents'>, Pick<AssembledOutput, 
 function checkFree(file: string, state: string, isOurs: boolean): void {
   if (state === 'foreign') throw new FaultError(outputFaults.foreignFile, { file });
   if (state !== 'new' && !isOurs) throw new FaultError(outputFaults.otherPlan, { file });
-}
-
-function sum(extents: readonly { readonly bytes: number }[]): number {
-  return extents.reduce((total, { bytes }) => total + bytes, 0);
 }

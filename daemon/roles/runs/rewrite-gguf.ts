@@ -29,6 +29,7 @@ import {
 import { planMetadataEdit } from '../../core/gguf/edit-metadata.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
+import { totalBytes } from '../../core/run/byte-ranges.ts';
 import type { Source } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
@@ -225,14 +226,12 @@ async function readTemplate(path: string, { openFile }: RewritePorts): Promise<s
 }
 
 function copyEvent({ source, files, changes }: Rewrite): RunEvent {
+  const tensors = files.flatMap(({ layout }) => layout.tensors);
   return {
     type: 'copy',
     source,
-    tensors: files.reduce((sum, { layout }) => sum + layout.tensors.length, 0),
-    bytes: files.reduce(
-      (sum, { layout }) => layout.tensors.reduce((part, { bytes }) => part + bytes, sum),
-      0,
-    ),
+    tensors: tensors.length,
+    bytes: totalBytes(tensors),
     files: files.map(({ file, layout }) => ({
       file,
       tensors: layout.tensors.length,

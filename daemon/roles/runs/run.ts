@@ -171,13 +171,13 @@ async function quantize(
 
 async function probe(run: Run): Promise<Chosen> {
   const { outputs, passes } = run.spec;
-  const opened = await beginProbe(run);
-  const isDue = opened !== undefined && opened.cached === undefined;
+  const calibrator = await beginProbe(run);
+  const isDue = calibrator !== undefined && calibrator.cached === undefined;
   run.homes.work = await forecast(run, isDue ? passes : { ...passes, calibration: undefined });
-  if (opened === undefined)
+  if (calibrator === undefined)
     return { outputs, imatrix: { importance: undefined, events: [] }, calibrators: [] };
-  const imatrix = await finishProbe(run, calibrateAndQuantize(run, opened, outputs));
-  return { outputs, imatrix, calibrators: [opened] };
+  const imatrix = await finishProbe(run, calibrateAndQuantize(run, calibrator, outputs));
+  return { outputs, imatrix, calibrators: [calibrator] };
 }
 
 /** The types are known before the calibration, so that each window is quantized at once. */

@@ -1,7 +1,7 @@
 /** The last stage: compares a run's files with its source, for `--best` and for a release. */
 
 import type { CheckedScore } from '../../../proto/events/score.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { joinScoreWindows } from '../../core/run/disk-use.ts';
 import { scoredChunks } from '../../core/score/score-settings.ts';
 import { Homes } from '../pass/homes.ts';
@@ -10,6 +10,7 @@ import {
   referenceAhead,
   type Scored,
   type ScoreOptions,
+  type SourceOptions,
   scoreFiles,
 } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
@@ -23,21 +24,15 @@ export async function scoreRunFiles(
   files: readonly Scored[],
   downloads: ScoreOptions['source']['downloads'],
 ): Promise<CheckedScore[]> {
-  const { spec, source, described, homes, ports, report, drain } = run;
+  const { spec, ports, report } = run;
   const { all, overlap, sharesSweeps } = run.windows;
   const windows =
     overlap === 'blocks' && !sharesSweeps
       ? { ...run.windows, all: joinScoreWindows(spec, all) }
       : run.windows;
-  const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
-  const model: Scored = { name: described.name, use: (work) => work(source) };
-  const known = await readModelInfo(model.name, source, described, context);
-  const options: ScoreOptions = {
-    source: { ...model, ...known, downloads, keepSource: spec.request.keepSource === true },
-    files,
-    overlapsBuilds: overlapsPasses(run),
-    ...scoreOptions(run),
-  };
+  const context = { ...run, windows, progress: new Progress(ports.clock, report) };
+  const known = await describeScore(context, downloads);
+  const options = { ...known, files, overlapsBuilds: overlapsPasses(run) };
   return await scoreFiles(options, { ...ports, network: ports.network() }, context);
 }
 
@@ -73,12 +68,28 @@ export async function runReferenceAlone(run: PassInputs): Promise<void> {
 async function planReference(run: PassInputs): Promise<WindowTask[]> {
   const { spec, ports } = run;
   if (spec.scoreChunks === undefined) return [];
-  return await referenceAhead(run, scoreOptions(run), { ...ports, network: ports.network() }, run);
+  const silent = { ...run, progress: new Progress(ports.clock, () => undefined) };
+  try {
+    const options = await describeScore(silent);
+    return await referenceAhead(options, { ...ports, network: ports.network() }, silent);
+  } catch (error) {
+    // The score will meet the same fault, and report it.
+    if (error instanceof FaultError && error.kind.exit === exitCodes.input) return [];
+    throw error;
+  }
 }
 
-function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'counted'> {
-  const { scoring, scoreChunks } = spec;
-  const { counted, isHuman } = scoring;
-  const chunks = scoreChunks && scoredChunks(scoring, scoreChunks);
-  return { text: { chunks, isHuman }, counted };
+async function describeScore(
+  run: PassInputs,
+  downloads?: ScoreOptions['source']['downloads'],
+): Promise<SourceOptions> {
+  const { spec, source, described } = run;
+  const { scoring, scoreChunks, request } = spec;
+  const model: Scored = { name: described.name, use: (work) => work(source) };
+  const known = await readModelInfo(model.name, source, described, run);
+  return {
+    source: { ...model, ...known, downloads, keepSource: request.keepSource === true },
+    text: { chunks: scoreChunks && scoredChunks(scoring, scoreChunks), isHuman: scoring.isHuman },
+    counted: scoring.counted,
+  };
 }

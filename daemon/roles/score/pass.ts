@@ -18,6 +18,7 @@ import { sharesEvents } from '../pass/measure.ts';
 import {
   chunkOf,
   describePass,
+  localFetching,
   type MeasureContext,
   type MeasurePorts,
   type Measuring,
@@ -44,6 +45,11 @@ export interface Scored {
   readonly release?: PassedModel['release'];
   /** Quantizes one window of a trial. Trials that share this function are built once. */
   readonly build?: (window: LayerWindow, homes: Homes) => Promise<void>;
+}
+
+export interface NamedSource {
+  readonly name: string;
+  readonly source: Source;
 }
 
 /** What the headers of a source or file say. */
@@ -85,6 +91,16 @@ export async function prepareScored(
 export type ScoringPass = Omit<Measuring, 'calibration' | 'options' | 'stage'> & {
   readonly names: readonly string[];
 };
+
+/** A pass through the source, with weights that are on this machine. */
+export async function openSourcePass(
+  { name, source }: NamedSource,
+  prepared: Prepared,
+  { ports }: Scoring,
+): Promise<ScoringPass> {
+  const fetching = await localFetching(prepared, ports);
+  return { ...prepared, ...fetching, names: [name], variants: [{ ...prepared, source }] };
+}
 
 /** The task throws QD-5313 for a bad chunk: without some chunks, files could not be compared with each other. */
 export async function createScoringTask(

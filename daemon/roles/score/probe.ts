@@ -9,14 +9,20 @@ import { runId } from '../../core/ids/unit-id.ts';
 import { TRIMMED_SHARE } from '../../core/mix/probes.ts';
 import { trimmedDivergence } from '../../core/score/figures.ts';
 import { PROBE_GAIN } from '../../core/score/precision.ts';
-import type { Source } from '../../ports/index.ts';
-import { localFetching, type Prepared } from '../pass/prepare-measure.ts';
 import { dropChecked, findChecked, keepChecked } from '../sums/finished-matrices.ts';
 import { runTasks, type WindowTask } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
-import { createScoringTask, listsOf, type ModelInfo, prepareScored, type Scoring } from './pass.ts';
+import {
+  createScoringTask,
+  listsOf,
+  type ModelInfo,
+  type NamedSource,
+  openSourcePass,
+  prepareScored,
+  type Scoring,
+} from './pass.ts';
 
-type Probed = ModelInfo & { readonly name: string; readonly source: Source };
+type Probed = ModelInfo & NamedSource;
 /** The names of the tensors that each probe rounds. */
 type Probes = readonly (readonly string[])[];
 
@@ -31,15 +37,12 @@ async function prepareProbes(source: Probed, probes: Probes, scoring: Scoring) {
 }
 
 async function createTasks(
-  { source, name }: Probed,
+  source: Probed,
   { plain, probed, repeated }: Awaited<ReturnType<typeof prepareProbes>>,
   scoring: Scoring,
 ) {
-  const openPass = async (prepared: Prepared) => {
-    const fetching = await localFetching(prepared, scoring.ports);
-    return { ...prepared, ...fetching, names: [name], variants: [{ ...prepared, source }] };
-  };
-  const [first, second] = [await openPass(plain), await openPass(probed)];
+  const first = await openSourcePass(source, plain, scoring);
+  const second = await openSourcePass(source, probed, scoring);
   const stateOf = listsOf(first);
   const reference = (chunk: number) => stateOf(chunk % GROUP_CHUNKS);
   const tasks = [

@@ -12,13 +12,7 @@ import { ALL_LAYERS } from '../../core/run/windows.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import {
-  type Fetching,
-  localFetching,
-  openFetching,
-  openSums,
-  type Prepared,
-} from '../pass/prepare-measure.ts';
+import { type Fetching, openFetching, openSums, type Prepared } from '../pass/prepare-measure.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { copyRanges } from '../windows/copy-ranges.ts';
@@ -28,6 +22,8 @@ import {
   isListed,
   listsOf,
   type ModelInfo,
+  type NamedSource,
+  openSourcePass,
   type Scored,
   type Scoring,
 } from './pass.ts';
@@ -62,32 +58,28 @@ async function openCopy({ forward, tensors, fileDigests, id }: Prepared, { ports
 
 /** The tasks that store a reference while the source is swept for something else. */
 export async function referenceTasks(
-  { name, source }: { readonly name: string; readonly source: Source },
+  of: NamedSource,
   prepared: Prepared,
   scoring: Scoring,
 ): Promise<WindowTask[]> {
   const { missing, nameOf, copy } = await openCopy(prepared, scoring);
-  const fetching = await localFetching(prepared, scoring.ports);
-  const pass = { ...prepared, ...fetching, names: [name], variants: [{ ...prepared, source }] };
   const keep = (piece: LayerPiece, bytes: Uint8Array) => copy.write(nameOf(piece), bytes);
   return [
-    await createScoringTask(pass, scoring),
-    copyRanges(missing, scoring.context.windows.all, source, keep),
+    await createScoringTask(await openSourcePass(of, prepared, scoring), scoring),
+    copyRanges(missing, scoring.context.windows.all, of.source, keep),
   ];
 }
 
 /** Runs the source's pass and copies its output matrix. Workers may download their own layers for it. */
 async function storeReference(
-  of: ScoredSource,
-  source: Source,
+  of: ScoredSource & NamedSource,
   prepared: Prepared,
   scoring: Scoring,
 ): Promise<void> {
-  const { calibration, ports, context, steps } = scoring;
+  const [{ source }, { calibration, ports, context, steps }] = [of, scoring];
   const { pieces, missing, nameOf, copy } = await openCopy(prepared, scoring);
-  const local = await localFetching(prepared, ports);
-  const pass = { ...prepared, names: [of.name], variants: [{ ...prepared, source }] };
-  if (missing.length === 0 && isListed({ ...pass, ...local, calibration }))
+  const pass = await openSourcePass(of, prepared, scoring);
+  if (missing.length === 0 && isListed({ ...pass, calibration }))
     return steps.addEarlier(calibration.chunks.length * prepared.model.layers.length);
   const copyFrom = async (chains: FileChains | undefined): Promise<void> => {
     // If no layer reads the output matrix, the chains have no digest of it, so it is downloaded twice and compared.
@@ -100,7 +92,7 @@ async function storeReference(
     }
   };
   // Even with all results stored, the pass has to prove or delete the downloads.
-  const run = async (fetching: Fetching): Promise<void> =>
+  const run = async (fetching: Partial<Fetching>): Promise<void> =>
     await runTask(await createScoringTask({ ...pass, ...fetching }, scoring), {
       window: ALL_LAYERS,
       homes: context.homes,
@@ -111,9 +103,9 @@ async function storeReference(
     // The pass deletes the downloads when it ends.
     for (const piece of pieces.filter((each) => chains.has(each))) await chains.keep(piece);
     await copyFrom(chains);
-    return await run({ ...local, chains });
+    return await run({ chains });
   }
-  const fetching = await openFetching({ ...of, source }, prepared, ports, context);
+  const fetching = await openFetching(of, prepared, ports, context);
   await run(fetching);
   // The copy comes last, when downloaded weights are proven.
   await copyFrom(fetching.chains);
@@ -131,7 +123,7 @@ export async function openReference(
     const tasks = sharesSweeps ? await referenceTasks({ ...of, source }, prepared, scoring) : [];
     const hasWork = tasks.some((task) => all.some((window) => task.needs(window)));
     if (sharesSweeps) await runTasks(context, tasks);
-    if (!hasWork) await storeReference(of, source, prepared, scoring);
+    if (!hasWork) await storeReference({ ...of, source }, prepared, scoring);
   }, true);
   const { pieces, nameOf, folder, copy } = await openCopy(prepared, scoring);
   const store = await openSums(prepared, ports);

@@ -10,7 +10,7 @@ import {
   checkedScore,
   type HeaderDifference,
 } from '../../../proto/events/score.ts';
-import { exitCodes, FaultError } from '../../../proto/fault.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
@@ -60,6 +60,8 @@ export interface ScoreOptions {
   };
 }
 
+export type SourceOptions = Omit<ScoreOptions, 'files'>;
+
 interface CheckedFile extends ComparedFile {
   /** The name of its finished score. */
   readonly id: string;
@@ -80,25 +82,10 @@ export async function scoreFiles(
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { source, files, counted, overlapsBuilds, roundsActivations, comparison } = options;
+  const { source, files, counted, roundsActivations, comparison } = options;
   const { model } = source.described;
-  const { calibration, kinds, notices } = await openText(options.text, model, ports, drain);
-  for (const notice of notices) report(noticeEvent(notice));
-  const steps = new Progress(ports.clock, report);
-  const scoring = {
-    stage: 'score',
-    counted,
-    overlapsBuilds,
-    calibration,
-    ports,
-    steps,
-    context,
-  } as const;
-  const first = await source.use(
-    (open) =>
-      prepareScored({ ...source, source: open }, scoring, { kind: 'reference', ...counted }),
-    false,
-  );
+  const { scoring, first, kinds } = await openScoring(options, ports, context, report);
+  const { steps, calibration } = scoring;
   const pass = {
     kind: 'comparison',
     ...counted,
@@ -157,26 +144,31 @@ export async function scoreFiles(
 
 /** Lets the source's pass join an earlier sweep. `scoreFiles` with the same options finds its results. */
 export async function referenceAhead(
-  { source, described }: { readonly source: Source; readonly described: DescribedSource },
-  { text, counted }: Pick<ScoreOptions, 'text' | 'counted'>,
+  options: SourceOptions,
   ports: MeasurePorts,
-  { report, drain, homes, windows }: Omit<Scoring['context'], 'progress'>,
+  context: Context,
 ): Promise<WindowTask[]> {
-  const steps = new Progress(ports.clock, () => undefined);
-  const context = { report, drain, homes, windows, progress: steps };
-  try {
-    const known = { ...(await readModelInfo(described.name, source, described, context)), source };
-    const { name, whole } = described;
-    const { calibration } = await openText(text, whole, ports, drain);
-    const scoring = { stage: 'score', counted, calibration, ports, steps, context } as const;
-    const pass = { kind: 'reference', ...counted } as const;
-    const prepared = await prepareScored(known, scoring, pass);
-    return await referenceTasks({ name, source }, prepared, scoring);
-  } catch (error) {
-    // The score will meet the same fault, and report it.
-    if (error instanceof FaultError && error.kind.exit === exitCodes.input) return [];
-    throw error;
-  }
+  const { scoring, first } = await openScoring(options, ports, context, () => undefined);
+  const { name, use } = options.source;
+  return await use((source) => referenceTasks({ name, source }, first, scoring), false);
+}
+
+/** Reads the text, and prepares the source's pass. @param report gets the text's notices, and the progress of all passes */
+async function openScoring(
+  { source, text, counted, overlapsBuilds }: SourceOptions,
+  ports: MeasurePorts,
+  context: Context,
+  report: Context['report'],
+) {
+  const { model } = source.described;
+  const { calibration, kinds, notices } = await openText(text, model, ports, context.drain);
+  for (const notice of notices) report(noticeEvent(notice));
+  const steps = new Progress(ports.clock, report);
+  const shared = { counted, overlapsBuilds, calibration, ports, steps, context };
+  const scoring: Scoring = { stage: 'score', ...shared };
+  const pass = { kind: 'reference', ...counted } as const;
+  const prepare = (open: Source) => prepareScored({ ...source, source: open }, scoring, pass);
+  return { scoring, first: await source.use(prepare, false), kinds };
 }
 
 /** A score that was not checked for overflow is computed again, since a card must not recommend such a file. */

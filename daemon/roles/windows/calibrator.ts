@@ -132,9 +132,14 @@ export class Calibrator implements SweepContext {
     return calibrator;
   }
 
-  /** It covers all inputs of the calibration. Undefined for a single window, which needs no drafts. */
+  /** It covers all inputs of the calibration. */
+  get id(): string {
+    return this.#opened.name;
+  }
+
+  /** Undefined for a single window, which needs no drafts. */
   get draftId(): string | undefined {
-    return isSingle(this.windows) ? undefined : this.#opened.name;
+    return isSingle(this.windows) ? undefined : this.id;
   }
 
   get chunks(): number {

@@ -30,7 +30,7 @@ const OVERLAP_AFTER_MS = 4000;
 
 export class EarlyWindows implements Windows {
   readonly all: Windows['all'];
-  readonly layers: Windows['layers'];
+  readonly pass: Windows['pass'];
   readonly deletesFiles = false;
   readonly sharesSweeps = false;
   isDownloading = false;
@@ -39,7 +39,7 @@ export class EarlyWindows implements Windows {
 
   constructor(parts: EarlyParts) {
     this.all = parts.all;
-    this.layers = parts.layers;
+    this.pass = parts.pass;
     this.#parts = parts;
     this.#names = parts.files.map(({ file }) => file);
   }

@@ -8,7 +8,7 @@ import type { MeasureContext } from '../pass/prepare-measure.ts';
 import type { Offer } from '../shared/offers.ts';
 import { storedWindows } from './stored-source.ts';
 import { cutWindows, listWeightFiles } from './weight-files.ts';
-import { describeLayers, singleWindow, type Windows } from './windows.ts';
+import { singleWindow, type Windows } from './windows.ts';
 
 export interface PassWindowPorts {
   readonly clock: Clock;
@@ -37,7 +37,7 @@ export async function openPassWindows(
   if (chosen === undefined) return singleWindow;
   const { windows: all, loading } = chosen;
   return storedWindows(
-    { all, layers: describeLayers(pass), source, files: described.files, clock, report, drain },
+    { all, pass, source, files: described.files, clock, report, drain },
     { sharesSweeps: true, loading },
   );
 }

@@ -19,7 +19,7 @@ import { singleWindow, type WindowParts, type Windows } from './windows.ts';
 const READ_BYTES = 8 * 2 ** 20;
 
 export function storedWindows(
-  { all, layers, overlap, source, files, start, clock, report, drain }: WindowParts,
+  { all, pass, overlap, source, files, start, clock, report, drain }: WindowParts,
   { sharesSweeps, loading, homes }: Pick<Strategy, 'sharesSweeps' | 'loading' | 'homes'>,
 ): Windows {
   const isReadHere = ({ layer }: WindowRange): boolean => !findHome(homes, layer)?.keeper;
@@ -34,7 +34,7 @@ export function storedWindows(
     const loadedMax = runner.runningMax + Number(loading === 'ahead');
     await runInTurn(wanted, { ...runner, load, loadedMax }, drain);
   };
-  return { ...singleWindow, all, layers, overlap, sharesSweeps, fetch };
+  return { ...singleWindow, all, pass, overlap, sharesSweeps, fetch };
 }
 
 /** Hard disks and network drives serve large sequential reads many times faster than the page faults of a pass. */

@@ -49,7 +49,7 @@ const ignore = (): void => undefined;
 
 export class StreamedSource implements Windows {
   readonly all: Windows['all'];
-  readonly layers: Windows['layers'];
+  readonly pass: Windows['pass'];
   readonly overlap: Windows['overlap'];
   readonly deletesFiles = true;
   readonly sharesSweeps = true;
@@ -60,7 +60,7 @@ export class StreamedSource implements Windows {
 
   constructor(parts: StreamParts) {
     this.all = parts.all;
-    this.layers = parts.layers;
+    this.pass = parts.pass;
     this.overlap = parts.overlap;
     this.#parts = parts;
     const [source, store] = [findWeightSource(parts.source), parts.pool ?? parts.partial];

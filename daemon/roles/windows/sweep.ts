@@ -69,8 +69,8 @@ export async function sweep(
     // A single window keeps the homes of the whole run.
     if (window === ALL_LAYERS) return await run({ window, homes, due, earlier });
     const passes = {
-      layers: windows.layers.layers.slice(0, window.to),
-      mayCut: windows.layers.mayCut,
+      layers: windows.pass?.layers.slice(0, window.to) ?? [],
+      mayCut: (boundary: number) => windows.pass?.model.boundaries[boundary] !== undefined,
       firstLayer: window.from,
       scoreTokens: due.reduce((sum, task) => sum + task.tokens, 0),
     };

@@ -10,7 +10,6 @@ import type { PassSpec } from '../../core/run/passes.ts';
 import type { WindowOverlap } from '../../core/run/strategy.ts';
 import type { SweepPurpose } from '../../core/run/stream-plan.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
-import type { RunWork } from '../../core/schedule/homes.ts';
 import type { Clock, Source } from '../../ports/index.ts';
 import { runInTurn } from '../../util/run-in-turn.ts';
 
@@ -22,8 +21,8 @@ export interface WindowRunner {
 
 export interface Windows {
   readonly all: readonly LayerWindow[];
-  /** The layers of the run's longest pass; none if it has no pass. */
-  readonly layers: Pick<RunWork, 'layers' | 'mayCut'>;
+  /** The run's longest pass, if it has any. */
+  readonly pass?: PassSpec | undefined;
   /** Whether weights can be read only while their window runs. */
   readonly deletesFiles: boolean;
   /** Whether passes share their sweeps, because each one reads the whole source again. */
@@ -44,7 +43,7 @@ export interface Windows {
 }
 
 /** The inputs of every implementation of `Windows`. */
-export interface WindowParts extends Pick<Windows, 'all' | 'layers' | 'overlap'> {
+export interface WindowParts extends Pick<Windows, 'all' | 'pass' | 'overlap'> {
   readonly source: Source;
   /** The files of the source that the run needs. */
   readonly files: readonly SourceFile[];
@@ -58,17 +57,11 @@ export interface WindowParts extends Pick<Windows, 'all' | 'layers' | 'overlap'>
 /** All layers at once. It fetches nothing, because each machine may download its own layers. */
 export const singleWindow: Windows = {
   all: [ALL_LAYERS],
-  layers: describeLayers(undefined),
   deletesFiles: false,
   sharesSweeps: false,
   isDownloading: false,
   fetch: (wanted, _, runner) => runInTurn(wanted, { ...runner, loadedMax: runner.runningMax }),
 };
-
-export function describeLayers(pass: PassSpec | undefined): Windows['layers'] {
-  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
-  return { layers: pass?.layers ?? [], mayCut };
-}
 
 export function isSingle({ all }: Windows): boolean {
   return all[0] === ALL_LAYERS;

@@ -10,16 +10,16 @@ import { F16_MAX } from '../../../core/importance/overflow.ts';
 import { PROBE } from '../../../core/run/overflow-probe.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
 import { useMatrix } from '../../inputs/open-imatrix.ts';
-import { type Measured, openMeasurement } from '../../pass/measure.ts';
+import type { Measured } from '../../pass/measure.ts';
 import { measureFaults } from '../../pass/measure-faults.ts';
-import { measureRequestOf } from '../../pass/measure-source.ts';
-import { Calibrator } from '../../windows/calibrator.ts';
+import type { Calibrator } from '../../windows/calibrator.ts';
+import { openCalibrator } from '../calibrate.ts';
 import type { Imatrix } from '../imatrix/run-imatrix.ts';
 import type { PassInputs } from '../open-run.ts';
 
 /** Undefined if quantd cannot tokenize for this model, which is no reason to refuse a plain type. */
 export async function beginProbe(run: PassInputs): Promise<Calibrator | undefined> {
-  const { spec, source, described, windows, homes, ports, progress, drain } = run;
+  const { described, ports, drain } = run;
   // The tables and notices of a calibration would say nothing about a few tokens.
   const report: Report = (event) => {
     if (event.type === 'progress') run.report(event);
@@ -31,14 +31,8 @@ export async function beginProbe(run: PassInputs): Promise<Calibrator | undefine
     },
   );
   if (text === undefined) return undefined;
-  const request = { ...spec.request, calibration: PROBE };
-  const opened = await openMeasurement(
-    measureRequestOf(request, text, described, await run.digests(), source),
-    // Guests could only delay so short a pass.
-    { ...ports, network: ports.network(), offloading: undefined },
-    { report, progress, drain, homes, resumes: true },
-  );
-  return await Calibrator.open(opened, windows);
+  const pass = { calibration: PROBE, text, isShort: true, resumes: true } as const;
+  return await openCalibrator({ ...run, report }, pass);
 }
 
 /** @param pass its result is undefined if the model itself computes NaN, which no type can change */

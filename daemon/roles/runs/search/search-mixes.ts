@@ -79,11 +79,11 @@ export function leaveHeads(
   tasks: readonly WindowTask[],
 ): readonly WindowTask[] {
   if (windows.overlap !== 'all' || (strategy.stream && !strategy.homes?.holdsSource)) return tasks;
-  const needs =
-    (task: WindowTask): WindowTask['needs'] =>
-    (window) =>
-      task.needs(window) && (task.tokens === 0 || window.to < windows.layers.layers.length);
-  return tasks.map((task) => ({ ...task, needs: needs(task) }));
+  const end = windows.pass?.layers.length ?? 0;
+  return tasks.map((task) => ({
+    ...task,
+    needs: (window) => task.needs(window) && (task.tokens === 0 || window.to < end),
+  }));
 }
 
 /** Starts the progress bar. @returns the steps that the short pass stands for */

@@ -5,10 +5,10 @@ import { runId } from '../../../core/ids/unit-id.ts';
 import type { Importance, TensorImportance } from '../../../core/importance/importance.ts';
 import { excerptOf, SHORT_PASS_TOKENS } from '../../../core/mix/probes.ts';
 import { assert } from '../../../util/assert.ts';
-import { type Measured, openMeasurement } from '../../pass/measure.ts';
-import { measureRequestOf } from '../../pass/measure-source.ts';
-import { Calibrator } from '../../windows/calibrator.ts';
+import type { Measured } from '../../pass/measure.ts';
+import type { Calibrator } from '../../windows/calibrator.ts';
 import { singleWindow } from '../../windows/windows.ts';
+import { openCalibrator } from '../calibrate.ts';
 import { toImportance } from '../imatrix/run-imatrix.ts';
 import type { PassInputs, Run } from '../open-run.ts';
 import { beginPart } from './search-part.ts';
@@ -23,7 +23,7 @@ export async function beginShortPass(
   run: PassInputs & Pick<Run, 'text'>,
   steps: number,
 ): Promise<ShortPass> {
-  const { spec, source, described, text, windows, homes, ports } = run;
+  const { spec, described, text, windows, homes, ports } = run;
   const { request } = spec;
   assert(
     request.kind === 'quantize' && spec.calibration !== undefined && text !== undefined,
@@ -40,29 +40,24 @@ export async function beginShortPass(
   // The short pass alone would not be worth sending any weights.
   homes.settle('search', false);
   const { context, end } = beginPart(run, steps);
-  const measureRequest = measureRequestOf(
-    { ...request, calibration },
-    { ...text, calibration: excerpt, notices: [] },
-    described,
-    await run.digests(),
-    source,
-  );
-  const opened = await openMeasurement(
-    { ...measureRequest, stage: 'search' },
-    // Guests could only delay so short a pass.
-    { ...ports, network: ports.network(), offloading: undefined },
-    { ...context, resumes: false },
-  );
+  // A pass without Gram matrices stores less in one window.
+  const own = { ...run, ...context, windows: windows.sharesSweeps ? windows : singleWindow };
+  const calibrator = await openCalibrator(own, {
+    calibration,
+    text: { ...text, calibration: excerpt, notices: [] },
+    stage: 'search',
+    isShort: true,
+    resumes: false,
+  });
   // A resumed run skips this pass, and must still find its homes' folder.
-  homes.open(runId(ports.sha256, ['home', opened.name, ...homes.generation]));
+  homes.open(runId(ports.sha256, ['home', calibrator.id, ...homes.generation]));
   // Experts get their blocks from the whole text, in which they see more tokens.
   const { chunks, chunkTokens } = text.calibration;
   const times = (chunks.length * chunkTokens) / (GROUP_CHUNKS * excerpt.chunkTokens);
   const scale = (entry: TensorImportance): TensorImportance =>
     entry.tokensMin === undefined ? entry : { ...entry, tokensMin: entry.tokensMin * times };
   return {
-    // A pass without Gram matrices stores less in one window.
-    calibrator: await Calibrator.open(opened, windows.sharesSweeps ? windows : singleWindow),
+    calibrator,
     estimateImportance: async (result) => {
       end();
       await result.forget();

@@ -27,12 +27,7 @@ import { storedWindows } from '../../windows/stored-source.ts';
 import { StreamedSource } from '../../windows/streamed-source.ts';
 import { findWeightSource } from '../../windows/weight-files.ts';
 import { WindowState } from '../../windows/window-state.ts';
-import {
-  describeLayers,
-  singleWindow,
-  type WindowParts,
-  type Windows,
-} from '../../windows/windows.ts';
+import { singleWindow, type WindowParts, type Windows } from '../../windows/windows.ts';
 import { describeMove, findDisk, MoveWork, moveWork, requireSpace } from '../disk-space.ts';
 import type { StrategyInputs } from '../run-ports.ts';
 import { followHomePlan, nameKeptFolder, openSegmentPool } from './open-pool.ts';
@@ -160,7 +155,7 @@ function describeWindows(run: ChosenRun): WindowParts {
   return {
     all: strategy.windows,
     overlap: strategy.overlaps.windows,
-    layers: describeLayers(longestPass(spec)),
+    pass: longestPass(spec),
     source,
     files: wantedFiles(modelRead(described), described.files),
     start: once(async () => {
