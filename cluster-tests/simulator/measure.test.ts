@@ -10,7 +10,7 @@ import { describe, expect, test } from 'vitest';
 import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import type { OlderBuild } from './builds.ts';
-import { expectEvents } from './expect-events.ts';
+import { expectEvents, findEventMs } from './expect-events.ts';
 import { calmNetwork } from './fakes/network.ts';
 import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
 import { calmCalibration, type MeasureScenario } from './scenario.ts';
@@ -26,15 +26,21 @@ const AGAIN = 'npm run simulate -- --measure --seed';
 testSeeds(WHAT, { from: 1, to: 2 }, simulateMeasure, AGAIN);
 testSeeds(WHAT, { from: 3, to: 25, tags: 'long' }, simulateMeasure, AGAIN);
 
-test.each([
-  [
-    'the run fails while the coordinator relays a download',
-    1000268,
-    [/worker1 asks coordinator for source/, /ends: QD-6102/],
-  ],
-  ['a remote link is too slow for layers', 1000112, [/worker1 is not used for measuring/]],
-])('the imatrix is right if %s', { tags: 'long' }, async (_, seed, events) => {
-  expectEvents(await simulateMeasure(seed, { traced: true }), events);
+test('the imatrix is right if the run fails while the coordinator relays a download', {
+  tags: 'long',
+}, async () => {
+  const relay = /worker1 asks coordinator for source/;
+  const calm = { ...calmCalibration(3), hub: { flips: 0, hasNoWay: [1] } };
+  const atMs = findEventMs(await simulateMeasure(1, { scenario: calm, traced: true }), relay);
+  const misfortunes = [{ atMs, machine: 0, what: { kind: 'full disk', forMs: 4000 } as const }];
+  const scenario = { ...calm, kind: 'troubled', misfortunes, calmFromMs: atMs + 4000 } as const;
+  const outcome = await simulateMeasure(1, { scenario, traced: true });
+  expectEvents(outcome, [relay, /ends: QD-6102/, relay]);
+});
+
+test('the imatrix is right if a remote link is too slow for layers', { tags: 'long' }, async () => {
+  const outcome = await simulateMeasure(1000112, { traced: true });
+  expectEvents(outcome, [/worker1 is not used for measuring/]);
 });
 
 test('the only chunk of the last group may turn out bad after a worker has kept its sums', {
@@ -255,8 +261,8 @@ describe('with five machines and 100 chunks', { tags: 'long' }, () => {
   test('calibration continues if a machine that shares a stage dies with open leases', async () => {
     const shared = { ...quiet, replicas: 2, ubatchChunks: 4, chunkMs: 100, network: calmNetwork };
     const what = { kind: 'kill', awayMs: 3_600_000 } as const;
-    // A third and more than two thirds of the time that it takes without.
-    for (const [at, atMs] of [8_000, 18_500].entries()) {
+    // Early and late in the calibration.
+    for (const [at, atMs] of [8_000, 16_000].entries()) {
       const misfortunes = [{ atMs, machine: 1 + at, what }];
       const end = { kind: 'one death' as const, calmFromMs: 30_000 };
       const scenario = { ...shared, ...end, misfortunes, isStreamed: false };
