@@ -275,7 +275,6 @@ export type LockFile = z.infer<typeof lockFile> & {
   /** Not stored: whether today's code can make its blocks, but not its imatrix. */
   readonly isCalibratedInFloats?: boolean;
 };
-export type LockSignature = z.infer<typeof lockSignature>;
 
 export const EARLIER_FOLDER = 'earlier/';
 

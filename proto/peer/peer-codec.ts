@@ -356,9 +356,7 @@ function checkText(field: FieldTable, text: string, path: string): string {
 }
 
 function formOf(like: string): RegExp {
-  const form = forms.get(like) ?? new RegExp(like);
-  forms.set(like, form);
-  return form;
+  return forms.getOrInsertComputed(like, () => new RegExp(like));
 }
 
 function checkBytes(

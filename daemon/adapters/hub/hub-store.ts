@@ -351,10 +351,8 @@ export class HubStore {
   }
 
   #part(file: HubFile): Promise<PartFile> {
-    const known = this.#parts.get(file.file);
-    if (known !== undefined) return known;
-    const opened = stored(file.file, () => PartFile.open(file, ...this.#partPaths(file.file)));
-    this.#parts.set(file.file, opened);
-    return opened;
+    return this.#parts.getOrInsertComputed(file.file, () =>
+      stored(file.file, () => PartFile.open(file, ...this.#partPaths(file.file))),
+    );
   }
 }

@@ -33,9 +33,7 @@ export class PlacedRanges {
 
   /** @param place where the range's first byte is stored */
   add({ file, offset, bytes }: FileRange, place: Place): void {
-    const ranges = this.#byFile.get(file) ?? [];
-    ranges.push({ offset, bytes, place });
-    this.#byFile.set(file, ranges);
+    this.#byFile.getOrInsert(file, []).push({ offset, bytes, place });
   }
 
   /**

@@ -55,8 +55,7 @@ export class GuestBudget {
   take(peer: PeerId, bytes: number): Promise<() => void> | undefined {
     const owner = this.#ownerOf?.(peer);
     if (owner === undefined) return undefined;
-    const semaphore = this.#owners.get(owner) ?? new Semaphore(OWNER_BYTES_MAX);
-    this.#owners.set(owner, semaphore);
+    const semaphore = this.#owners.getOrInsertComputed(owner, () => new Semaphore(OWNER_BYTES_MAX));
     return semaphore.take(bytes).then(async (own) => {
       const all = await this.#all.take(bytes);
       return () => {

@@ -162,8 +162,7 @@ class SpecialTokens {
     for (const special of specials) {
       const [first = ''] = special.text;
       this.#byText.set(special.text, special);
-      const lengths = this.#lengths.get(first) ?? new Set();
-      this.#lengths.set(first, lengths.add(special.text.length));
+      this.#lengths.getOrInsert(first, new Set()).add(special.text.length);
     }
   }
 

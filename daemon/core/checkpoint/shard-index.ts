@@ -167,8 +167,7 @@ function numberedSets(present: readonly string[]): readonly NumberedSet[] {
   for (const file of present) {
     const [, stem, number, ending] = numberedShardName.exec(file) ?? [];
     if (stem === undefined) continue;
-    const set = sets.get(`${stem}${ending}`) ?? new Map<number, string>();
-    sets.set(`${stem}${ending}`, set.set(Number(number), file));
+    sets.getOrInsert(`${stem}${ending}`, new Map()).set(Number(number), file);
   }
   const models = [...sets].filter(([name]) => name.startsWith('model-'));
   return (models.length > 0 ? models : [...sets]).map(([, set]) => set);

@@ -113,9 +113,7 @@ export class TensorFit {
     if (typeof divisor === 'number' || divisor.some((count) => count !== 0))
       return weightsOf(request);
     const size = `${sums.length} ${divisor.length}`;
-    const weights = this.#blank.get(size) ?? weightsOf(request);
-    this.#blank.set(size, weights);
-    return weights;
+    return this.#blank.getOrInsertComputed(size, () => weightsOf(request));
   }
 
   findings(): Pick<Importance, 'misfits' | 'notices'> {

@@ -139,13 +139,11 @@ function addEntry(
   name: string,
   { sums, signed, counts }: Growing,
 ): void {
-  const present = merged.get(name);
-  const into = present ?? {
+  const into = merged.getOrInsertComputed(name, () => ({
     sums: new Float32Array(sums.length),
     signed: signed && new Float32Array(sums.length),
     counts: counts.map(() => 0),
-  };
-  if (present === undefined) merged.set(name, into);
+  }));
   const slices = slicesOf(into.counts, counts);
   if (slices === undefined || into.sums.length !== sums.length) {
     const size = (of: Growing): string => `${of.sums.length} values for ${of.counts.length} counts`;

@@ -146,8 +146,7 @@ function planPair(
   const firstRanks = new Map<Update, number>();
   const spans = found.map((span) => {
     const slice = Math.floor(span.firstRow / rowsPerSlice);
-    const firstRank = firstRanks.get(span.update) ?? ranks[slice] ?? 0;
-    firstRanks.set(span.update, firstRank);
+    const firstRank = firstRanks.getOrInsertComputed(span.update, () => ranks[slice] ?? 0);
     ranks[slice] = Math.max(ranks[slice] ?? 0, firstRank + span.update.rank);
     return { ...span, firstRank };
   });

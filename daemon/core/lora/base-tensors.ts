@@ -95,9 +95,7 @@ export class BaseTensors {
   /** One matrix for each expert; none if the model has no such parameter. */
   experts(path: string, parameter: string): readonly Matrix[] {
     const name = `${path}.${parameter}`;
-    const found = this.#experts.get(name) ?? this.#findExperts(path, parameter);
-    this.#experts.set(name, found);
-    return found;
+    return this.#experts.getOrInsertComputed(name, () => this.#findExperts(path, parameter));
   }
 
   #findExperts(path: string, parameter: string): readonly Matrix[] {

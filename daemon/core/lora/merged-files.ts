@@ -40,9 +40,7 @@ const encoder = new TextEncoder();
 export function layOutFiles(tensors: readonly MergedTensor[]): MergedFile[] {
   const byFile = new Map<string, MergedTensor[]>();
   for (const tensor of tensors) {
-    const own = byFile.get(tensor.base.file) ?? [];
-    byFile.set(tensor.base.file, own);
-    own.push(tensor);
+    byFile.getOrInsert(tensor.base.file, []).push(tensor);
   }
   return [...byFile].map(([baseFile, own]) => layOutFile(baseFile, own));
 }

@@ -187,9 +187,7 @@ const tensorLists = new WeakMap<Checkpoint, readonly ModelTensor[]>();
  * @throws FaultError QD-2301 when no family knows the architecture, else what the family finds
  */
 export function forwardOf(checkpoint: Checkpoint): Forward {
-  const forward = forwards.get(checkpoint) ?? familyOf(checkpoint).forward(checkpoint);
-  forwards.set(checkpoint, forward);
-  return forward;
+  return forwards.getOrInsertComputed(checkpoint, () => familyOf(checkpoint).forward(checkpoint));
 }
 
 /**
@@ -198,9 +196,9 @@ export function forwardOf(checkpoint: Checkpoint): Forward {
  * @throws FaultError QD-2301 when no family knows the architecture, else what the family finds
  */
 export function tensorsOf(checkpoint: Checkpoint): readonly ModelTensor[] {
-  const tensors = tensorLists.get(checkpoint) ?? familyOf(checkpoint).tensors(checkpoint);
-  tensorLists.set(checkpoint, tensors);
-  return tensors;
+  return tensorLists.getOrInsertComputed(checkpoint, () =>
+    familyOf(checkpoint).tensors(checkpoint),
+  );
 }
 
 export function isEncoderOnly({ architecture }: Pick<Model['shape'], 'architecture'>): boolean {

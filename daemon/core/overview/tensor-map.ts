@@ -18,9 +18,8 @@ export function tensorMap(tasks: readonly MappedTask[]): MapRow[] {
     const [, encoder = '', number, kind = tensor] = /^(.*?)blk\.(\d+)\.(.*)$/.exec(tensor) ?? [];
     const [name, layer] = [`${encoder}${kind}`.replace(/\.weight$/, ''), Number(number ?? 0)];
     if (layer >= MAP_LAYERS_MAX) continue;
-    const row = rows.get(name) ?? { cells: [], isLayered: number !== undefined };
+    const row = rows.getOrInsert(name, { cells: [], isLayered: number !== undefined });
     row.cells[layer] = cell;
-    rows.set(name, row);
     layers = Math.max(layers, layer + 1);
   }
   return [...rows].slice(0, MAP_ROWS_MAX).map(([name, { cells, isLayered }]) => {

@@ -162,11 +162,7 @@ class Walk {
 
   #isAhead(from: number, place: number): boolean {
     const key = from * (this.#characters.length + 1) + place;
-    const known = this.#ahead.get(key);
-    if (known !== undefined) return known;
-    const isThere = this.reaches(from, [place]);
-    this.#ahead.set(key, isThere);
-    return isThere;
+    return this.#ahead.getOrInsertComputed(key, () => this.reaches(from, [place]));
   }
 
   #isEdge(at: string, place: number): boolean {

@@ -116,10 +116,7 @@ export function patternsOf(tensors: readonly Found[]): TensorType[] {
     const plain = name.replace(/[^a-z0-9_]/g, (letter) => (letter === '.' ? '\\.' : '.'));
     const isPerLayer = layer === undefined || (mixed && name.endsWith(QKV));
     const pattern = `^${isPerLayer ? plain : plain.replace(/\d+/, '\\d+')}$`;
-    const types = names.get(pattern) ?? new Map<BlockTypeName, (number | undefined)[]>();
-    const layers = types.get(type) ?? [];
-    layers.push(layer);
-    names.set(pattern, types.set(type, layers));
+    names.getOrInsert(pattern, new Map()).getOrInsert(type, []).push(layer);
   }
   return [...names].flatMap(([pattern, types]) =>
     [...types]

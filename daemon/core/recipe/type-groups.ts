@@ -19,8 +19,7 @@ export function typeGroups(tensors: readonly TypedTensor[]): TensorGroup[] {
   for (const { name, type } of tensors) {
     const layer = layerOf(name);
     const kind = layer === undefined ? name : name.replace(/^blk\.\d+\./, 'blk.*.');
-    const types = byName.get(kind) ?? new Map<string, number[]>();
-    byName.set(kind, types);
+    const types = byName.getOrInsert(kind, new Map());
     // A tensor without a layer is the only one of its name.
     types.set(type, [...(types.get(type) ?? []), layer ?? -1]);
   }

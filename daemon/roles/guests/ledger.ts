@@ -142,9 +142,7 @@ export class GuestLedger {
 
   #of(owner: string): GuestStatus {
     const fresh = { leases: 0, misses: 0, missedMs: Number.NEGATIVE_INFINITY };
-    const status = this.#status.get(owner) ?? fresh;
-    this.#status.set(owner, status);
-    return status;
+    return this.#status.getOrInsert(owner, fresh);
   }
 
   #entry(owner: string): GuestLedgerFile[string] {

@@ -54,9 +54,7 @@ export async function checkArrived(
 ): Promise<string[]> {
   const files = new Map<string, StoredTensor[]>();
   for (const tensor of tensors) {
-    const known = files.get(tensor.file);
-    if (known === undefined) files.set(tensor.file, [tensor]);
-    else known.push(tensor);
+    files.getOrInsert(tensor.file, []).push(tensor);
   }
   const zero: string[] = [];
   for (const [file, stored] of files) {

@@ -370,10 +370,9 @@ class Reading {
   }
 
   #tokenizer(parseSpecial: boolean): TextTokenizer {
-    const known = this.#tokenizers.get(parseSpecial);
-    const tokenizer = known ?? this.#ports.openTokenizer(this.#vocabulary, { parseSpecial });
-    this.#tokenizers.set(parseSpecial, tokenizer);
-    return tokenizer;
+    return this.#tokenizers.getOrInsertComputed(parseSpecial, () =>
+      this.#ports.openTokenizer(this.#vocabulary, { parseSpecial }),
+    );
   }
 
   get #template(): ChatTemplate | undefined {

@@ -213,8 +213,7 @@ export class MergedRows {
       const lengths = await this.#values.read(magnitudes);
       return lengths.map((length, column) => length / Math.sqrt(squares[column] ?? 0));
     };
-    const factors = this.#columnFactors.get(update) ?? compute();
-    this.#columnFactors.set(update, factors);
+    const factors = this.#columnFactors.getOrInsertComputed(update, compute);
     factors.catch(() => this.#columnFactors.delete(update));
     return factors;
   }

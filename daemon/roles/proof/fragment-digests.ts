@@ -29,15 +29,13 @@ export class FragmentDigests {
     const pooled = this.#source.pooled?.findFragments(piece);
     if (pooled !== undefined) return Promise.resolve([...pooled]);
     const key = pieceKey(piece);
-    const known = this.#known.get(key);
-    if (known !== undefined) return known;
-    const digests = Promise.all(
-      Array.from({ length: Math.ceil(piece.bytes / FRAGMENT_BYTES) }, (_, index) =>
-        this.#hash(piece, index * FRAGMENT_BYTES),
+    return this.#known.getOrInsertComputed(key, () =>
+      Promise.all(
+        Array.from({ length: Math.ceil(piece.bytes / FRAGMENT_BYTES) }, (_, index) =>
+          this.#hash(piece, index * FRAGMENT_BYTES),
+        ),
       ),
     );
-    this.#known.set(key, digests);
-    return digests;
   }
 
   async #hash({ file, offset, bytes }: FilePiece, at: number): Promise<Uint8Array> {

@@ -116,8 +116,9 @@ export class Quarantine {
   async #write(key: string, files: DurableFiles): Promise<void> {
     if (this.#heldId === undefined) return;
     const id = new TextEncoder().encode(this.#heldId);
-    const marking = this.#marked.get(key) ?? files.write(FOLDER_MARK, id).then(() => files);
-    this.#marked.set(key, marking);
+    const marking = this.#marked.getOrInsertComputed(key, () =>
+      files.write(FOLDER_MARK, id).then(() => files),
+    );
     await marking;
   }
 }

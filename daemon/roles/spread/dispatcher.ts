@@ -332,8 +332,7 @@ export class Dispatcher {
   #ask(machine: Machine): void {
     const { peer, ask: send } = machine;
     const ledger = this.#ports.guestAccess?.ledger;
-    const asks = this.#asks.get(machine) ?? new Map<SpreadJob, AbortController>();
-    this.#asks.set(machine, asks);
+    const asks = this.#asks.getOrInsert(machine, new Map());
     for (const job of send ? this.#upcomingFor(machine) : []) {
       const { ask } = job.parts;
       if (ask === undefined || asks.size >= ASKS_MAX) continue;

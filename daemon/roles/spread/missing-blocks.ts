@@ -61,15 +61,14 @@ export class MissingBlocks {
         if (holdsExtent({ assembler, delivered }, extent)) continue;
         const sha256 = delivered.extents[extent] ?? '';
         const key = keyOf(sha256, bytes);
-        const part: MissingPart = this.#parts.get(key) ?? {
+        const part = this.#parts.getOrInsert(key, {
           fileDigest: delivered.sha256,
           offset,
           bytes,
           sha256,
           places: [],
-        };
+        });
         part.places.push({ assembler, extent });
-        this.#parts.set(key, part);
       }
     }
   }

@@ -27,8 +27,7 @@ export function openConnection({ proxy = {}, certificates = [] }: HubAccess): ty
     const isSecure = target.protocol === 'https:' || route?.url.protocol === 'https:';
     const trust = isSecure ? await readTrust() : undefined;
     const key = JSON.stringify([route, trust?.digest]);
-    const agent = agents.get(key) ?? openAgent(route, trust?.ca);
-    agents.set(key, agent);
+    const agent = agents.getOrInsertComputed(key, () => openAgent(route, trust?.ca));
     try {
       return await bundledFetch(input, init, await agent);
     } catch (error) {
