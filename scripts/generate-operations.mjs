@@ -3,7 +3,8 @@
 
 /** The TypeScript type of each type of a field. @type {Record<string, string>} */
 const TYPES = {
-  ...{ Register: 'Register', Weight: 'TensorName', Truth: 'boolean', Flag: 'true' },
+  ...{ Register: 'Register', Weight: 'TensorName', Vector: 'TensorName' },
+  ...{ Truth: 'boolean', Flag: 'true' },
   ...{ Number: 'number', Size: 'number', Count: 'number', Used: 'number', Real: 'number' },
   ...{ Activation: 'Activation', Function: 'UnaryFunction', Scoring: 'Scoring' },
   ExpertActivation: "Activation | 'situ' | 'relu2'",
@@ -41,9 +42,9 @@ export function generateOperations(table) {
     },
   );
   const all = [...structs.values()].flat();
-  const lists = Object.entries({ registerFields: 'Register', weightFields: 'Weight' });
+  const lists = Object.entries({ registerFields: 'Register', weightFields: 'TensorName' });
   const code = lists.map(([list, wanted]) => {
-    const names = new Set(all.flatMap(({ name, type }) => (type === wanted ? name : [])));
+    const names = new Set(all.flatMap(({ name, type }) => (TYPES[type] === wanted ? name : [])));
     return `export const ${list} = ${JSON.stringify([...names])};\n`;
   });
   const declarations = [

@@ -218,6 +218,7 @@ struct StepFields : Fields {
   using Fields::Fields;
   Index ReadRegister(const char* name) { return At(name); }
   Index ReadWeight(const char* name) { return At(name); }
+  Index ReadVector(const char* name) { return At(name); }
   Index ReadNumber(const char* name) { return At(name); }
   size_t ReadSize(const char* name) { return Integer(name, kWidthMax); }
   size_t ReadUsed(const char* name) { return Integer(name, kUsedMax); }

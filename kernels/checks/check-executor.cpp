@@ -161,6 +161,14 @@ LayerSpec MakeLayer(const std::string& path) {
   AddSteps(layer);
   const std::string wrong = CheckLayer(layer);
   if (!wrong.empty()) Fail(wrong.c_str());
+  constexpr Index kMissing = 1000;
+  for (const Step& step : {Step(ScaleStep{kMissing, 1}), Step(BiasStep{0, kNone}),
+                           Step(NormStep{0, 0, 1, kMissing, 1}), Step(PutStep{{0, kMissing, 1, 0, 1}}),
+                           Step(CompareStep{0, 0, {0, 0, 0}, {0, kMissing, 0}})}) {
+    LayerSpec spoiled = layer;
+    spoiled.steps = {step};
+    if (!CheckLayer(spoiled).ends_with("does not exist")) Fail("a missing operand was not found");
+  }
   return layer;
 }
 

@@ -89,37 +89,6 @@ std::string CheckParts(const LayerSpec& layer) {
   return "";
 }
 
-// Whether a step reads the weight as a vector.
-struct VectorRead {
-  Index weight;
-  bool operator()(const NormStep& step) const { return step.weight == weight; }
-  bool operator()(const MultiplyStep& step) const { return step.weight == weight; }
-  bool operator()(const BiasStep& step) const { return step.weight == weight; }
-  bool operator()(const RouteStep& step) const { return step.scales == weight; }
-  bool operator()(const AttentionStep& step) const {
-    return step.sinks == weight || step.distances == weight;
-  }
-  bool operator()(const ScanStep& step) const {
-    return step.weight == weight || step.skip == weight;
-  }
-  bool operator()(const DepthAttentionStep& step) const { return step.weight == weight; }
-  bool operator()(const ConvolveStep& step) const { return step.weight == weight; }
-  bool operator()(const DeltaStep& step) const { return step.weight == weight; }
-  bool operator()(const PoolStep& step) const { return step.weight == weight; }
-  bool operator()(const ChooseStep& step) const { return step.bias == weight || step.scales == weight; }
-  bool operator()(const ConnectStep& step) const {
-    return step.scales == weight || step.bias == weight;
-  }
-  bool operator()(const ExpertsStep& step) const {
-    return step.gate_bias == weight || step.up_bias == weight || step.down_bias == weight ||
-           step.gate_scale == weight || step.up_scale == weight;
-  }
-  template <typename Other>
-  bool operator()(const Other&) const {
-    return false;
-  }
-};
-
 }  // namespace
 
 std::string CheckLayer(const LayerSpec& layer) {
@@ -132,7 +101,7 @@ std::string CheckLayer(const LayerSpec& layer) {
   }
   const StepCheck check(layer);
   for (size_t i = 0; i < layer.steps.size(); ++i) {
-    const char* const reason = std::visit(check, layer.steps[i]);
+    const char* const reason = check.Check(layer.steps[i]);
     if (reason != nullptr) return At("operations", i, reason);
   }
   for (size_t i = 0; i < layer.weights.size(); ++i) {
@@ -200,8 +169,11 @@ float* FindGram(const LayerSpec& layer, Index statistic, uint8_t* sums, size_t m
 }
 
 bool IsWidened(const LayerSpec& layer, Index weight) {
+  const auto is_read = [&](std::string_view type, Index index) {
+    return type == "Vector" && index == weight;
+  };
   for (const Step& step : layer.steps) {
-    if (std::visit(VectorRead{weight}, step)) return true;
+    if (HasOperand(step, is_read)) return true;
   }
   const WeightSpec& spec = layer.weights[weight];
   return spec.is_kept_f32 && spec.type != WeightType::kF32;

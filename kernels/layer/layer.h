@@ -149,7 +149,8 @@ struct Logits {
 // The types of fields in operations.inc.
 namespace field {
 using Register = Index;
-using Weight = Index;
+using Weight = Index;  // That a matmul takes.
+using Vector = Index;  // A weight that is read in binary32: see IsWidened.
 using Number = Index;  // Of a statistic or a table.
 using NumberPair = std::array<Index, 2>;
 using Size = size_t;   // At most kWidthMax.

@@ -1,7 +1,7 @@
 // The operations of a layer. Each cites the section of contract/DET-1.md that defines it.
 //
-// layer.h makes structs of this table, addon/layer-spec.h their readers, and
-// scripts/generate-operations.mjs the TypeScript type `Operation`, whose fields are in camel case.
+// From this table, layer.h makes structs, addon/layer-spec.h their readers, step-check.h the checks of
+// their indexes, and scripts/generate-operations.mjs the TypeScript type `Operation`, in camel case.
 //
 //   STEP(struct, kind, fields)           stored sums hash the kind and the fields' names
 //   STEP_LIKE(struct, kind, other)       has the fields of another struct
@@ -12,7 +12,7 @@
 
 // RMS norm of each run of `width` values, with an optional weight. §5
 STEP(NormStep, "norm",
-     FIELD(Register, into) FIELD(Register, from) FIELD(Size, width) OPTION(Weight, weight, kNone)
+     FIELD(Register, into) FIELD(Register, from) FIELD(Size, width) OPTION(Vector, weight, kNone)
      FIELD(Real, epsilon))
 
 // In place. §11
@@ -25,10 +25,10 @@ STEP(LogScaleStep, "log scale", FIELD(Register, into) FIELD(Real, rate) FIELD(Co
 STEP(ClipStep, "clip", FIELD(Register, into) FIELD(Size, width) FIELD(Real, limit))
 
 // In place, by a weight of as many numbers in any shape, or of one. §11
-STEP(MultiplyStep, "multiply", FIELD(Register, into) FIELD(Weight, weight))
+STEP(MultiplyStep, "multiply", FIELD(Register, into) FIELD(Vector, weight))
 
 // In place, a weight of as many numbers is added. §11
-STEP(BiasStep, "bias", FIELD(Register, into) FIELD(Weight, weight))
+STEP(BiasStep, "bias", FIELD(Register, into) FIELD(Vector, weight))
 
 // §6; the mode follows the type of the weight, unless the layer has a precision.
 STEP(MatmulStep, "product",
@@ -75,7 +75,7 @@ STEP(AttentionStep, "attention",
      FIELD(Count, window)
      FIELD(Real, scale)
      // One for each head.
-     OPTION(Weight, sinks, kNone)
+     OPTION(Vector, sinks, kNone)
      // One more key, which is also its value, for each block of `ratio` positions, from `pool`.
      OPTION(Register, summaries, kNone) OPTION(Size, ratio, 1)
      // In place of `sinks`: each token has its own sink for each head.
@@ -83,7 +83,7 @@ STEP(AttentionStep, "attention",
      // A second, short query for each head. Its product with a row of `distances` is added to a score.
      OPTION(Register, relative, kNone)
      // Row n is for the key n positions before the query.
-     OPTION(Weight, distances, kNone))
+     OPTION(Vector, distances, kNone))
 
 // Takes `width` values, starting at `first`, from every `run` values.
 STEP(TakeStep, "take",
@@ -95,7 +95,7 @@ STEP_LIKE(PutStep, "put", TakeStep)
 
 // In place, each column along the positions by its row of the weight, then silu. §13
 STEP(ConvolveStep, "convolve",
-     FIELD(Register, into) FIELD(Weight, weight)
+     FIELD(Register, into) FIELD(Vector, weight)
      // Positions from one tap to the next.
      OPTION(Size, dilation, 1)
      // Set if no silu follows.
@@ -109,7 +109,7 @@ STEP(DeltaStep, "delta",
      // One number per head, as in `strengths`; with a lower bound, `width` numbers per head.
      FIELD(Register, decays) FIELD(Register, strengths)
      // The rate of each head.
-     FIELD(Weight, weight)
+     FIELD(Vector, weight)
      // Numbers per head.
      FIELD(Size, width)
      // Set if neighbouring heads share a key head, as in `attention`. Otherwise key heads take turns.
@@ -125,7 +125,7 @@ STEP(ScanStep, "scan",
      // The time step of each head, before softplus.
      FIELD(Register, steps)
      // A and D: one number for each head.
-     FIELD(Weight, weight) FIELD(Weight, skip)
+     FIELD(Vector, weight) FIELD(Vector, skip)
      // The size of the state.
      FIELD(Size, width))
 
@@ -140,19 +140,19 @@ STEP(ApplyStep, "apply", FIELD(Register, into) FIELD(Function, function))
 
 // `into` holds, for each chosen expert in ascending order, its number and its weight. §9
 STEP(RouteStep, "route",
-     FIELD(Register, into) FIELD(Register, logits) FIELD(Used, used) OPTION(Weight, scales, kNone))
+     FIELD(Register, into) FIELD(Register, logits) FIELD(Used, used) OPTION(Vector, scales, kNone))
 
 // As `route`, by a score for each expert; the scores replace the logits. §9
 STEP(ChooseStep, "choose",
      FIELD(Register, into) FIELD(Register, logits) FIELD(Used, used) FIELD(Scoring, scoring)
      // Added to the scores for the choice, but not for the weights.
-     OPTION(Weight, bias, kNone)
+     OPTION(Vector, bias, kNone)
      // Set if the experts are given: their numbers.
      OPTION(Register, chosen, kNone)
      FIELD(Size, groups) FIELD(Size, groups_used)
      // Whether a token's weights add up to `factor`.
      FIELD(Truth, normalizes) FIELD(Real, factor)
-     OPTION(Weight, scales, kNone))
+     OPTION(Vector, scales, kNone))
 
 // Each number of `into` is the dot product of a run of the two. §15
 STEP(DotStep, "dot", FIELD(Register, into) FIELD(Register, left) FIELD(Register, right))
@@ -167,18 +167,18 @@ STEP(MixStep, "mix",
 // Attention over the runs of `from`, which are as wide as `into` and are both keys and values. The
 // query is a row of the weight. §15
 STEP(DepthAttentionStep, "depth attention",
-     FIELD(Register, into) FIELD(Register, from) FIELD(Weight, weight) FIELD(Count, row))
+     FIELD(Register, into) FIELD(Register, from) FIELD(Vector, weight) FIELD(Count, row))
 
 // In place: logits become the shares of a hyper-connection (2 · streams + streams² numbers a
 // token), or only those of its input (streams). §15
 STEP(ConnectStep, "connect",
-     FIELD(Register, into) FIELD(Weight, scales) FIELD(Weight, bias) FIELD(Size, streams)
+     FIELD(Register, into) FIELD(Vector, scales) FIELD(Vector, bias) FIELD(Size, streams)
      FIELD(Size, iterations) FIELD(Real, epsilon))
 
 // Pools each block of as many positions as the weight has rows. The result goes to the block's first
 // position, and 0 to the others. Blocks overlap if `values` is twice as wide as `into`. §16
 STEP(PoolStep, "pool",
-     FIELD(Register, into) FIELD(Register, values) FIELD(Register, gate) FIELD(Weight, weight))
+     FIELD(Register, into) FIELD(Register, values) FIELD(Register, gate) FIELD(Vector, weight))
 
 // §10
 STEP(ExpertsStep, "experts",
@@ -191,9 +191,9 @@ STEP(ExpertsStep, "experts",
      // The statistics of what enters the first weight, and of what enters `down`.
      FIELD(NumberPair, statistics)
      // Each has a row for every expert.
-     OPTION(Weight, gate_bias, kNone) OPTION(Weight, up_bias, kNone) OPTION(Weight, down_bias, kNone)
+     OPTION(Vector, gate_bias, kNone) OPTION(Vector, up_bias, kNone) OPTION(Vector, down_bias, kNone)
      // A factor for each expert, applied before the bias.
-     OPTION(Weight, gate_scale, kNone) OPTION(Weight, up_scale, kNone)
+     OPTION(Vector, gate_scale, kNone) OPTION(Vector, up_scale, kNone)
      // Set if what enters `down` has a Gram matrix: the hidden state that the experts will be added to.
      OPTION(Register, hidden, kNone)
      // As that of `gate`.

@@ -4,6 +4,8 @@
 #ifndef QUANTD_LAYER_STEP_CHECK_H_
 #define QUANTD_LAYER_STEP_CHECK_H_
 
+#include <string_view>
+
 #include "layer/layer.h"
 
 namespace quantd {
@@ -21,42 +23,64 @@ constexpr char kBadTable[] = "has a table that does not fit";
 constexpr char kInPlace[] = "cannot work in place";
 constexpr char kBadCount[] = "has a count that does not fit";
 
+bool TestField(std::string_view type, const auto& value, const auto& test) {
+  if constexpr (std::is_same_v<decltype(value), const Index&>) return test(type, value);
+  return false;
+}
+
+#define STEP(Struct, kind, fields) \
+  bool HasField(const Struct& step, const auto& test) { return false fields; }
+#define STEP_LIKE(Struct, kind, Other)
+#define ALIAS(Type, name, member) || TestField(#Type, step.member, test)
+#define FIELD(Type, name) ALIAS(Type, name, name)
+#define OPTION(Type, name, absent) || (step.name != absent && TestField(#Type, step.name, test))
+#define MEMBERS(declarations)
+#include "layer/operations.inc"
+
+// Whether test(its type in operations.inc, index) holds for any index that the step has.
+bool HasOperand(const Step& step, const auto& test) {
+  return std::visit([&](const auto& own) { return HasField(own, test); }, step);
+}
+
 // What is wrong with one step; null when nothing is.
 class StepCheck {
  public:
   explicit StepCheck(const LayerSpec& layer) : layer_(layer) {}
 
+  const char* Check(const Step& step) const {
+    const auto lacks_register = [&](std::string_view type, Index index) {
+      return type == "Register" && index >= layer_.registers.size();
+    };
+    const auto lacks_weight = [&](std::string_view type, Index index) {
+      return (type == "Weight" || type == "Vector") && index >= layer_.weights.size();
+    };
+    if (HasOperand(step, lacks_register)) return kBadRegister;
+    return HasOperand(step, lacks_weight) ? kBadWeight : std::visit(*this, step);
+  }
+
+  // The step's registers and weights exist.
   const char* operator()(const NormStep& step) const {
-    if (!HasRegisters({step.into, step.from})) return kBadRegister;
     const size_t width = Width(step.into);
     if (Width(step.from) != width || step.width < 1 || width % step.width != 0) return kBadWidth;
     return step.weight == kNone ? nullptr : CheckVector(step.weight, step.width);
   }
-  const char* operator()(const ScaleStep& step) const {
-    return HasRegisters({step.into}) ? nullptr : kBadRegister;
-  }
+  const char* operator()(const ScaleStep&) const { return nullptr; }
   const char* operator()(const MultiplyStep& step) const {
-    if (!HasRegisters({step.into})) return kBadRegister;
     if (CheckVector(step.weight, 1) == nullptr) return nullptr;
     return CheckNumbers(step.weight, Width(step.into));
   }
   const char* operator()(const LogScaleStep& step) const {
-    if (!HasRegisters({step.into})) return kBadRegister;
     return step.floor >= 1 ? nullptr : kBadCount;
   }
   const char* operator()(const ClipStep& step) const {
-    if (!HasRegisters({step.into})) return kBadRegister;
     if (!IsCount(step.width) || !(step.limit > 0)) return kBadCount;
     return Width(step.into) % step.width == 0 ? nullptr : kBadWidth;
   }
   const char* operator()(const BiasStep& step) const {
-    if (!HasRegisters({step.into})) return kBadRegister;
     return CheckVector(step.weight, Width(step.into));
   }
   const char* operator()(const MatmulStep& step) const {
-    if (!HasRegisters({step.into, step.from})) return kBadRegister;
     if (step.into == step.from) return kInPlace;
-    if (step.weight >= layer_.weights.size()) return kBadWeight;
     if (!IsCount(step.runs) || Width(step.into) % step.runs != 0) return kBadCount;
     const WeightSpec& weight = layer_.weights[step.weight];
     const bool fits = weight.columns * step.runs == Width(step.from) &&
@@ -65,21 +89,17 @@ class StepCheck {
     return fits ? nullptr : kBadShape;
   }
   const char* operator()(const CollectStep& step) const {
-    if (!HasRegisters({step.from})) return kBadRegister;
     if (step.statistic >= layer_.statistics.size()) return kBadStatistic;
     const StatisticSpec& spec = layer_.statistics[step.statistic];
     return spec.matrices == 1 && Width(step.from) % spec.columns == 0 ? nullptr : kBadStatistic;
   }
   const char* operator()(const GramStep& step) const {
-    if (!HasRegisters({step.from})) return kBadRegister;
-    if (step.hidden != kNone && !HasRegisters({step.hidden})) return kBadRegister;
     if (step.statistic >= layer_.statistics.size()) return kBadStatistic;
     const StatisticSpec& spec = layer_.statistics[step.statistic];
     const bool fits = spec.gram == 1 && spec.head_width == 0 && spec.columns == Width(step.from);
     return fits ? nullptr : kBadStatistic;
   }
   const char* operator()(const HeadGramStep& step) const {
-    if (!HasRegisters({step.queries, step.keys})) return kBadRegister;
     if (!IsCount(step.width) || step.width % 2 != 0) return kBadWidth;
     if (Width(step.keys) % step.width != 0 || Width(step.queries) % Width(step.keys) != 0) {
       return kBadWidth;
@@ -95,7 +115,6 @@ class StepCheck {
     return step.table == kNone ? nullptr : (*this)(RopeStep{step.keys, step.width, step.table});
   }
   const char* operator()(const RopeStep& step) const {
-    if (!HasRegisters({step.into})) return kBadRegister;
     if (step.width < 2 || step.width % 2 != 0) return kBadWidth;
     if (Width(step.into) % step.width != 0) return kBadWidth;
     if (step.table >= layer_.tables.size()) return kBadTable;
@@ -104,7 +123,6 @@ class StepCheck {
     return pairs <= step.width / 2 ? nullptr : kBadTable;
   }
   const char* operator()(const UnpairStep& step) const {
-    if (!HasRegisters({step.into, step.from})) return kBadRegister;
     if (step.into == step.from) return kInPlace;
     if (step.width < 2 || step.width % 2 != 0 || Width(step.into) % step.width != 0) {
       return kBadWidth;
@@ -112,7 +130,6 @@ class StepCheck {
     return AreAlike({step.into, step.from}) ? nullptr : kBadWidth;
   }
   const char* operator()(const AttentionStep& step) const {
-    if (!HasRegisters({step.into, step.queries, step.keys, step.values})) return kBadRegister;
     if (step.into == step.keys || step.into == step.values) return kInPlace;
     if (!IsCount(step.heads) || !IsCount(step.key_heads) || !IsCount(step.width)) return kBadCount;
     if (step.heads % step.key_heads != 0 || step.window > kTokensMax) return kBadCount;
@@ -123,7 +140,6 @@ class StepCheck {
     if (!fits) return kBadWidth;
     if (!IsCount(step.ratio)) return kBadCount;
     if (step.summaries != kNone) {
-      if (!HasRegisters({step.summaries})) return kBadRegister;
       if (step.summaries == step.into) return kInPlace;
       if (Width(step.summaries) != keys) return kBadWidth;
     }
@@ -131,7 +147,6 @@ class StepCheck {
     return wrong != nullptr ? wrong : CheckRelative(step);
   }
   const char* operator()(const TakeStep& step) const {
-    if (!HasRegisters({step.into, step.from})) return kBadRegister;
     if (step.into == step.from) return kInPlace;
     if (!IsCount(step.run) || step.first >= step.run || step.width > step.run - step.first) {
       return kBadCount;
@@ -145,12 +160,9 @@ class StepCheck {
   }
   const char* operator()(const ConvolveStep& step) const {
     if (!IsCount(step.dilation)) return kBadCount;
-    if (!HasRegisters({step.into})) return kBadRegister;
-    if (step.weight >= layer_.weights.size()) return kBadWeight;
     const size_t taps = layer_.weights[step.weight].columns;
     if (taps > kTapsMax) return kBadShape;
     if (step.token_taps != kNone) {
-      if (!HasRegisters({step.token_taps})) return kBadRegister;
       if (step.token_taps == step.into) return kInPlace;
       const size_t own = Width(step.token_taps);
       if (own % taps != 0 || Width(step.into) % (own / taps) != 0) return kBadWidth;
@@ -159,7 +171,6 @@ class StepCheck {
   }
   const char* operator()(const DeltaStep& step) const {
     for (const Index read : {step.queries, step.keys, step.decays, step.strengths}) {
-      if (!HasRegisters({step.into, read})) return kBadRegister;
       if (read == step.into) return kInPlace;
     }
     if (step.width < 1 || step.width > kDeltaWidthMax) return kBadCount;
@@ -173,7 +184,6 @@ class StepCheck {
   }
   const char* operator()(const ScanStep& step) const {
     for (const Index read : {step.queries, step.keys, step.steps}) {
-      if (!HasRegisters({step.into, read})) return kBadRegister;
       if (read == step.into) return kInPlace;
     }
     if (step.width < 1 || step.width > kDeltaWidthMax) return kBadCount;
@@ -186,14 +196,12 @@ class StepCheck {
     return wrong != nullptr ? wrong : CheckNumbers(step.skip, heads);
   }
   const char* operator()(const GateStep& step) const {
-    if (!HasRegisters({step.into, step.gate, step.up})) return kBadRegister;
     if (!IsLimit(step.limit, step.activation)) return kBadCount;
     if (AreAlike({step.into, step.gate, step.up})) return nullptr;
     if (Width(step.up) % Width(step.gate) != 0 || !AreAlike({step.into, step.up})) return kBadWidth;
     return step.into == step.up ? kInPlace : nullptr;
   }
   const char* operator()(const RouteStep& step) const {
-    if (!HasRegisters({step.into, step.logits})) return kBadRegister;
     if (step.into == step.logits) return kInPlace;
     const size_t experts = Width(step.logits);
     if (step.used < 1 || step.used > kUsedMax || step.used > experts) return kBadCount;
@@ -213,39 +221,30 @@ class StepCheck {
     if (step.groups_used > step.groups || step.used > step.groups_used * size) return kBadCount;
     if (step.groups > 1 && size < 2) return kBadCount;
     if (step.chosen == kNone) return nullptr;
-    if (!HasRegisters({step.chosen})) return kBadRegister;
     return Width(step.chosen) == step.used ? nullptr : kBadWidth;
   }
-  const char* operator()(const ApplyStep& step) const {
-    return HasRegisters({step.into}) ? nullptr : kBadRegister;
-  }
+  const char* operator()(const ApplyStep&) const { return nullptr; }
   const char* operator()(const DotStep& step) const {
-    if (!HasRegisters({step.into, step.left, step.right})) return kBadRegister;
     if (step.into == step.left || step.into == step.right) return kInPlace;
     const bool fits = AreAlike({step.left, step.right}) && Width(step.left) % Width(step.into) == 0;
     return fits ? nullptr : kBadWidth;
   }
   const char* operator()(const MixStep& step) const {
-    if (!HasRegisters({step.into, step.from})) return kBadRegister;
     if (step.into == step.from || step.into == step.shares) return kInPlace;
     if (!IsCount(step.width)) return kBadCount;
     if (Width(step.into) % step.width != 0 || Width(step.from) % step.width != 0) return kBadWidth;
     if (step.shares == kNone) return nullptr;
-    if (!HasRegisters({step.shares})) return kBadRegister;
     const size_t shares = (Width(step.into) / step.width) * (Width(step.from) / step.width);
     return Width(step.shares) == shares ? nullptr : kBadWidth;
   }
   const char* operator()(const DepthAttentionStep& step) const {
-    if (!HasRegisters({step.into, step.from})) return kBadRegister;
     if (step.into == step.from) return kInPlace;
     const size_t width = Width(step.into);
     if (Width(step.from) % width != 0 || Width(step.from) / width > kDepthMax) return kBadWidth;
-    if (step.weight >= layer_.weights.size()) return kBadWeight;
     const size_t rows = layer_.weights[step.weight].rows;
     return step.row < rows ? CheckMatrix(step.weight, width, rows, 1) : kBadCount;
   }
   const char* operator()(const ConnectStep& step) const {
-    if (!HasRegisters({step.into})) return kBadRegister;
     if (step.streams < 1 || step.streams > kStreamsMax) return kBadCount;
     if (step.iterations > kIterationsMax) return kBadCount;
     const size_t width = Width(step.into);
@@ -254,21 +253,16 @@ class StepCheck {
     return wrong != nullptr ? wrong : CheckVector(step.bias, width);
   }
   const char* operator()(const PoolStep& step) const {
-    if (!HasRegisters({step.into, step.values, step.gate})) return kBadRegister;
     if (step.into == step.values || step.into == step.gate) return kInPlace;
     const size_t width = Width(step.values);
     if (width != Width(step.into) && width != 2 * Width(step.into)) return kBadWidth;
     if (Width(step.gate) != width) return kBadWidth;
-    if (step.weight >= layer_.weights.size()) return kBadWeight;
     const size_t ratio = layer_.weights[step.weight].rows;
     return ratio > kRatioMax ? kBadShape : CheckMatrix(step.weight, width, ratio, 1);
   }
   const char* operator()(const ExpertsStep& step) const {
     if (!HasValidForm(step)) return kBadCount;
-    if (!HasRegisters({step.into, step.from, step.routing})) return kBadRegister;
     if (step.into == step.from || step.into == step.routing) return kInPlace;
-    if (step.gate_up >= layer_.weights.size()) return kBadWeight;
-    if (step.down >= layer_.weights.size()) return kBadWeight;
     const WeightSpec& down = layer_.weights[step.down];
     const size_t hidden = Width(step.from);
     const size_t inner = down.columns;
@@ -290,32 +284,24 @@ class StepCheck {
     if (first != nullptr) return first;
     const char* const second = CheckStatistic(step.statistics[1], experts, inner);
     if (second != nullptr || step.hidden == kNone) return second;
-    if (!HasRegisters({step.hidden})) return kBadRegister;
     if (Width(step.hidden) % hidden != 0) return kBadWidth;
     const StatisticSpec& gated = layer_.statistics[step.statistics[1]];
     return gated.gram == experts && gated.head_width == 0 ? nullptr : kBadStatistic;
   }
   const char* operator()(const AddStep& step) const {
-    if (!HasRegisters({step.into, step.left, step.right})) return kBadRegister;
     return AreAlike({step.into, step.left, step.right}) ? nullptr : kBadWidth;
   }
   const char* operator()(const LossStep& step) const {
-    if (!HasRegisters({step.into, step.from, step.targets})) return kBadRegister;
     if (step.into == step.from || step.into == step.targets) return kInPlace;
     if (Width(step.into) != 3 || Width(step.targets) != 1) return kBadWidth;
-    if (step.weight >= layer_.weights.size()) return kBadWeight;
     const size_t rows = layer_.weights[step.weight].rows;
     // A target is a binary32 number.
     if (rows > 1 << 24) return kBadShape;
     return CheckMatrix(step.weight, Width(step.from), rows, 1);
   }
   const char* operator()(const CompareStep& step) const {
-    if (!HasRegisters({step.into, step.targets, step.file.from, step.source.from})) {
-      return kBadRegister;
-    }
     if (step.into == step.file.from || step.into == step.source.from) return kInPlace;
     if (Width(step.into) != kCompareNumbers || Width(step.targets) != 1) return kBadWidth;
-    if (step.file.weight >= layer_.weights.size()) return kBadWeight;
     const size_t rows = layer_.weights[step.file.weight].rows;
     if (rows > 1 << 24) return kBadShape;
     const char* const wrong = CheckMatrix(step.file.weight, Width(step.file.from), rows, 1);
@@ -345,13 +331,12 @@ class StepCheck {
       return step.sinks == kNone ? nullptr : CheckVector(step.sinks, step.heads);
     }
     if (step.sinks != kNone) return kBadCount;
-    if (!HasRegisters({step.token_sinks})) return kBadRegister;
     return Width(step.token_sinks) == step.heads ? nullptr : kBadWidth;
   }
   const char* CheckRelative(const AttentionStep& step) const {
     if (step.relative == kNone && step.distances == kNone) return nullptr;
-    if (!HasRegisters({step.relative})) return kBadRegister;
-    if (step.distances >= layer_.weights.size()) return kBadWeight;
+    if (step.relative == kNone) return kBadRegister;
+    if (step.distances == kNone) return kBadWeight;
     // A summary has no distance.
     if (step.summaries != kNone) return kBadCount;
     const WeightSpec& table = layer_.weights[step.distances];
@@ -361,15 +346,8 @@ class StepCheck {
   }
   // In any shape.
   const char* CheckNumbers(Index index, size_t count) const {
-    if (index >= layer_.weights.size()) return kBadWeight;
     const WeightSpec& weight = layer_.weights[index];
     return weight.columns * weight.rows * weight.matrices == count ? nullptr : kBadShape;
-  }
-  bool HasRegisters(std::initializer_list<Index> registers) const {
-    for (const Index index : registers) {
-      if (index >= layer_.registers.size()) return false;
-    }
-    return true;
   }
   size_t Width(Index index) const { return layer_.registers[index].width; }
   bool AreAlike(std::initializer_list<Index> registers) const {
@@ -379,7 +357,6 @@ class StepCheck {
     return true;
   }
   const char* CheckMatrix(Index index, size_t columns, size_t rows, size_t matrices) const {
-    if (index >= layer_.weights.size()) return kBadWeight;
     const WeightSpec& weight = layer_.weights[index];
     const bool fits =
         weight.columns == columns && weight.rows == rows && weight.matrices == matrices;
