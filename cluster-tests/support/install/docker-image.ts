@@ -13,7 +13,7 @@
 
 import { spawn } from 'node:child_process';
 import { appendFile, cp, mkdir, realpath, symlink } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fetchNode } from '../../../scripts/node-builds.mjs';
 import { untilWeDie, whyFails, whyNoRoot } from '../privileges.ts';
 
@@ -263,7 +263,7 @@ function makeBase(image: string, work: string): Promise<string> {
 
 async function bootstrap(suite: string, version: string, root: string): Promise<string> {
   try {
-    await execute(['debootstrap', '--variant=minbase', suite, root]);
+    await execute(['debootstrap', '--variant=minbase', '--include=libatomic1', suite, root]);
   } catch (error) {
     const output = error instanceof Error ? error.message : '';
     if (!/Failed getting release file|Couldn't download/.test(output)) throw error;
@@ -282,6 +282,8 @@ async function bootstrap(suite: string, version: string, root: string): Promise<
     if (!file.startsWith('/')) continue;
     await mkdir(join(root, dirname(file)), { recursive: true });
     await cp(await realpath(file), join(root, file));
+    // Installing ca-certificates writes the system's bundle anew, and adds what is in this folder.
+    await cp(await realpath(file), join(local, 'share/ca-certificates', `${basename(file)}.crt`));
   }
   return root;
 }
@@ -294,9 +296,7 @@ async function packageSettings(): Promise<Record<string, string>> {
     if (value !== 'null' && value !== '') settings[`npm_config_${name}`] = value;
   }
   const { NODE_EXTRA_CA_CERTS: trusted } = process.env;
-  return trusted === undefined
-    ? settings
-    : { ...settings, NODE_EXTRA_CA_CERTS: trusted, MAMBA_SSL_VERIFY: trusted };
+  return trusted === undefined ? settings : { ...settings, NODE_EXTRA_CA_CERTS: trusted };
 }
 
 /** What a command printed; an error with the end of all it said when it fails. */
