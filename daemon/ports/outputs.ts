@@ -65,13 +65,13 @@ export interface OutputFile {
   /**
    * Reads consecutive pieces from `offset`, and digests each of them and all together.
    * @param pieces their lengths, at most 65536 of them
-   * @param chain from the call for the bytes before; without it a new chain starts
+   * @param chain from the call for the bytes before; without it a new chain starts; null skips the digest of all
    * @param sums marks pieces that need only a checksum, for a tenth of the time of a digest
    */
   hash(
     offset: number,
     pieces: readonly number[],
-    chain?: Uint8Array,
+    chain?: Uint8Array | null,
     signal?: AbortSignal,
     sums?: readonly boolean[],
   ): Promise<PieceDigests>;

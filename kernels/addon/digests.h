@@ -163,7 +163,7 @@ class PiecesTask : public Promised {
   static constexpr double kFileBytesMax = 9007199254740991.0;
 
   // {pieces: sizes, sums?: which of them want their checksum, chain?: SHA-256 of the preceding
-  // bytes}
+  // bytes, or null for no digest of all}
   std::string ReadWanted(const Napi::Object& job, double offset) {
     std::string wrong = ReadPieces(job.Get("pieces"), offset);
     if (!wrong.empty()) return "pieces " + wrong;
@@ -223,7 +223,8 @@ class PiecesTask : public Promised {
   }
 
   std::string ReadChain(const Napi::Value& value) {
-    if (value.IsUndefined()) return "";
+    progress.skips_all = value.IsNull();
+    if (value.IsUndefined() || value.IsNull()) return "";
     Bytes bytes = {};
     const std::string wrong = ReadBytes(value, bytes);
     if (!wrong.empty()) return "chain " + wrong;

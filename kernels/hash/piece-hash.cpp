@@ -16,6 +16,7 @@ void OpenPiece(PieceProgress& progress) {
 
 void StartPieces(PieceProgress& progress) {
   Sha256Start(progress.all);
+  progress.skips_all = 0;
   OpenPiece(progress);
 }
 
@@ -36,7 +37,7 @@ void PieceHasher::TakeTwo(PieceHasher& first, const uint8_t* first_bytes, size_t
     const size_t left = both - at;
     const size_t step = left < kStepBytes ? left : kStepBytes;
     // A piece that needs a digest is hashed in parallel with the running digest of all bytes.
-    if (first.IsDigesting() || second.IsDigesting()) {
+    if (!first.CanPair() || !second.CanPair()) {
       first.Take(first_bytes + at, step);
       second.Take(second_bytes + at, step);
       continue;
@@ -53,8 +54,9 @@ void PieceHasher::TakeTwo(PieceHasher& first, const uint8_t* first_bytes, size_t
   second.Take(second_bytes + both, second_size - both);
 }
 
-bool PieceHasher::IsDigesting() const {
-  return results_.size() < pieces_.size() && !pieces_[results_.size()].checksum;
+bool PieceHasher::CanPair() const {
+  const bool is_digesting = results_.size() < pieces_.size() && !pieces_[results_.size()].checksum;
+  return !is_digesting && progress_.skips_all == 0;
 }
 
 template <typename Mix>
@@ -79,6 +81,7 @@ void PieceHasher::MixPiece(const uint8_t* bytes, size_t size) {
 }
 
 void PieceHasher::MixAll(const uint8_t* bytes, size_t size) {
+  if (progress_.skips_all != 0) return MixPiece(bytes, size);
   if (!pieces_[results_.size()].checksum) {
     Sha256UpdateTwo(codes_.sha256, progress_.all, bytes, progress_.piece, bytes, size);
     return;

@@ -20,7 +20,8 @@ struct PieceProgress {
   Sha256 all;
   Sha256 piece;
   Checksum sum;
-  uint64_t bytes;  // Of the piece that is open.
+  uint64_t bytes;      // Of the piece that is open.
+  uint64_t skips_all;  // Nonzero if only the pieces are wanted.
 };
 
 void StartPieces(PieceProgress& progress);
@@ -52,7 +53,7 @@ class PieceHasher {
   void MixAll(const uint8_t* bytes, size_t size);
   // Into the piece alone.
   void MixPiece(const uint8_t* bytes, size_t size);
-  bool IsDigesting() const;
+  bool CanPair() const;
   // A piece may be empty, so that more than one can be full.
   void FinishFull();
 

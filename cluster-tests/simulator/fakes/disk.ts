@@ -332,7 +332,7 @@ class FakeOutput implements OutputFile {
   hash(
     offset: number,
     pieces: readonly number[],
-    chain: Uint8Array = new Uint8Array(0),
+    chain?: Uint8Array | null,
   ): Promise<PieceDigests> {
     const bytes = pieces.reduce((sum, size) => sum + size, 0);
     return this.#step(`digest ${bytes} at ${offset}`, () => {
@@ -345,7 +345,7 @@ class FakeOutput implements OutputFile {
         at += size;
         return sha256(part.bytes.subarray(at - size, at));
       });
-      const all = Buffer.concat([chain, part.bytes.subarray(offset, at)]);
+      const all = Buffer.concat([chain ?? new Uint8Array(0), part.bytes.subarray(offset, at)]);
       return { pieces: digests, digest: sha256(all), chain: all };
     });
   }

@@ -78,6 +78,9 @@ test.each([
         placed.map(({ bytes }) => digest(bytes)),
       );
       expect(Buffer.from(found.digest)).toEqual(digest(expected.subarray(start)));
+      const alone = await file.hash(start, sizes, null);
+      expect(alone.pieces).toEqual(found.pieces);
+      expect(Buffer.from(alone.digest)).toEqual(digest(new Uint8Array(0)));
       await file.commit(new Uint8Array(0));
       expect(readFileSync(join(path, 'model.gguf.part')).equals(expected)).toBe(true);
       await expect(file.hash(start, [...sizes, 1])).rejects.toMatchObject({

@@ -13,7 +13,7 @@ import type { DirectFile } from './direct-file.ts';
 interface WantedPieces {
   readonly pieces: readonly number[];
   readonly sums?: readonly boolean[];
-  readonly chain?: Uint8Array;
+  readonly chain?: Uint8Array | null;
 }
 
 export interface FilePieces extends WantedPieces {
@@ -99,7 +99,7 @@ function present(step: { [Key in keyof PiecesStep]: PiecesStep[Key] | undefined 
     bytes,
     pieces,
     ...(sums && { sums }),
-    ...(chain && { chain }),
+    ...(chain !== undefined && { chain }),
     ...(progress && { progress }),
   };
 }

@@ -290,7 +290,7 @@ class DiskOutput implements OutputFile {
   async hash(
     offset: number,
     pieces: readonly number[],
-    chain?: Uint8Array,
+    chain?: Uint8Array | null,
     signal?: AbortSignal,
     sums?: readonly boolean[],
   ): Promise<PieceDigests> {

@@ -32,7 +32,7 @@ import type {
   MadeBlocks,
   OutputAssembler,
 } from './output-assembler.ts';
-import { type Expected, equal, type Piece, ReadBack } from './read-back.ts';
+import { type Expected, equal, joinAdjacent, type Piece, ReadBack } from './read-back.ts';
 
 /** The checksum of every extent that this process has made, by its digest. It is much quicker to verify. */
 export type Checksums = Map<string, Uint8Array>;
@@ -320,11 +320,14 @@ export class Assembler implements OutputAssembler {
     extents: readonly OutputExtentIndex[],
     signal: AbortSignal,
   ): Promise<OutputExtentIndex[]> {
-    const intact = await mapConcurrently(extents, EXTENTS_AT_A_TIME, (extent) => {
+    const pieces = extents.map((extent) => {
       const { offset, bytes } = this.#extent(extent);
-      return this.#isIntact({ offset, bytes, extent }, signal);
+      return { offset, bytes, extent };
     });
-    const lost = extents.filter((_, at) => !intact[at]);
+    const wrong = await mapConcurrently(joinAdjacent(pieces), EXTENTS_AT_A_TIME, (adjacent) =>
+      this.#findWrong(adjacent, signal),
+    );
+    const lost = wrong.flat().map(({ extent }) => extent);
     if (lost.length > 0) this.forget(lost);
     return lost;
   }
@@ -338,11 +341,16 @@ export class Assembler implements OutputAssembler {
     await this.#repair([{ offset: 0, bytes: header.length }], new AbortController().signal);
   }
 
-  async #isIntact(piece: Piece, signal: AbortSignal): Promise<boolean> {
-    const { offset, bytes } = piece;
-    const { kind, value } = this.#expect(piece);
-    const found = await this.#file.hash(offset, [bytes], undefined, signal, [kind === 'sum']);
-    return equal(found.pieces[0], value);
+  /** @param pieces without gaps between them */
+  async #findWrong<Each extends Piece>(
+    pieces: readonly Each[],
+    signal: AbortSignal,
+  ): Promise<Each[]> {
+    const expected = pieces.map((piece) => this.#expect(piece));
+    const sizes = pieces.map(({ bytes }) => bytes);
+    const sums = expected.map(({ kind }) => kind === 'sum');
+    const found = await this.#file.hash(pieces[0]?.offset ?? 0, sizes, null, signal, sums);
+    return pieces.filter((_, at) => !equal(found.pieces[at], expected[at]?.value));
   }
 
   /** Verifies up to the first extent that is not durable; reads each byte once. */
@@ -430,7 +438,7 @@ export class Assembler implements OutputAssembler {
     for (const piece of pieces) {
       const { offset, bytes } = piece;
       await this.#file.write(offset, this.#fixedBytes(offset, bytes));
-      if (await this.#isIntact(piece, signal)) continue;
+      if ((await this.#findWrong([piece], signal)).length === 0) continue;
       throw new FaultError(outputFaults.keepsFailing, { file: this.output.file, byte: offset });
     }
   }

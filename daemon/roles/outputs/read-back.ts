@@ -97,6 +97,28 @@ export class ReadBack {
 // Small extents make many pieces, whose digests are in memory until they are compared.
 const BATCH_PIECES_MAX = 4096;
 
+// Enough to amortize a call, and few enough that the threads share a tensor.
+const JOINED_BYTES_MAX = 4 * 1024 * 1024;
+
+/** Groups pieces that follow each other in the file, so that one read takes several small ones. */
+export function joinAdjacent<Each extends Piece>(pieces: readonly Each[]): Each[][] {
+  const groups: Each[][] = [];
+  let start = 0;
+  let end = -1;
+  for (const piece of pieces) {
+    const { offset, bytes } = piece;
+    const isFull =
+      offset + bytes - start > JOINED_BYTES_MAX || groups.at(-1)?.length === BATCH_PIECES_MAX;
+    if (offset !== end || isFull) {
+      groups.push([]);
+      start = offset;
+    }
+    groups.at(-1)?.push(piece);
+    end = offset + bytes;
+  }
+  return groups;
+}
+
 export function equal(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
   if (a === undefined || a.length !== b?.length) return false;
   for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return false;

@@ -17,7 +17,7 @@ interface Call {
 function fileOf(calls: Call[]): Parameters<typeof hashPieces>[0] {
   return {
     hash: async (offset, sizes, chain) => {
-      calls.push({ offset, sizes, chain });
+      calls.push({ offset, sizes, chain: chain ?? undefined });
       const state = Uint8Array.of(calls.length);
       const pieces = sizes.map((_, index) => Uint8Array.of(calls.length, index));
       return { pieces, digest: state, chain: state };
