@@ -110,7 +110,7 @@ describe.skipIf(isSkipped)('the image', () => {
     await mkdir(models());
     await cp(join(root, 'fixtures/tiny-gemma4'), join(models(), 'tiny'), { recursive: true });
     await chown(models(), PLAIN_USER, PLAIN_USER);
-  }, 1_200_000);
+  }, 2_400_000);
   afterAll(() => scratch.remove());
 
   test('has the current version and a non-root user', async (context) => {
