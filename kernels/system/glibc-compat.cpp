@@ -21,14 +21,26 @@ FROM_FIRST_VERSION(dlsym);
 FROM_FIRST_VERSION(pthread_create);
 FROM_FIRST_VERSION(pthread_join);
 FROM_FIRST_VERSION(pthread_once);
+// The C++ library of GCC 16 refers to these.
+FROM_FIRST_VERSION(pthread_detach);
+FROM_FIRST_VERSION(pthread_key_create);
+FROM_FIRST_VERSION(pthread_key_delete);
+FROM_FIRST_VERSION(pthread_getspecific);
+FROM_FIRST_VERSION(pthread_setspecific);
 
 extern "C" {
 using Thread = unsigned long;
+using Key = unsigned;
 void* first_dlopen(const char*, int);
 void* first_dlsym(void*, const char*);
 int first_pthread_create(Thread*, const void*, void* (*)(void*), void*);
 int first_pthread_join(Thread, void**);
 int first_pthread_once(int*, void (*)());
+int first_pthread_detach(Thread);
+int first_pthread_key_create(Key*, void (*)(void*));
+int first_pthread_key_delete(Key);
+void* first_pthread_getspecific(Key);
+int first_pthread_setspecific(Key, const void*);
 
 void* dlopen(const char* name, int flags) { return first_dlopen(name, flags); }
 void* dlsym(void* library, const char* name) { return first_dlsym(library, name); }
@@ -37,6 +49,12 @@ int pthread_create(Thread* thread, const void* attributes, void* (*begin)(void*)
 }
 int pthread_join(Thread thread, void** result) { return first_pthread_join(thread, result); }
 int pthread_once(int* control, void (*begin)()) { return first_pthread_once(control, begin); }
+int pthread_detach(Thread thread) { return first_pthread_detach(thread); }
+int pthread_key_create(Key* key, void (*end)(void*)) { return first_pthread_key_create(key, end); }
+int __pthread_key_create(Key* key, void (*end)(void*)) { return pthread_key_create(key, end); }
+int pthread_key_delete(Key key) { return first_pthread_key_delete(key); }
+void* pthread_getspecific(Key key) { return first_pthread_getspecific(key); }
+int pthread_setspecific(Key key, const void* value) { return first_pthread_setspecific(key, value); }
 
 // On both architectures the kernel fills the very structure that programs use.
 int fstat(int file, void* status) { return static_cast<int>(syscall(SYS_fstat, file, status)); }

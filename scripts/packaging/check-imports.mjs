@@ -35,8 +35,9 @@ function isInOldSystem(symbol) {
 const systems = {
   linux: {
     libraries: /^(lib(c|m|dl|pthread|gcc_s)|ld-linux-[\w-]+)\.so\.\d$/,
+    // A weak symbol may be missing, but its version must exist.
     listUnbound: (addon) =>
-      findAll(run('llvm-nm', '-D', '-u', addon), / U (\S+)/g).filter(
+      findAll(run('llvm-nm', '-D', '-u', addon), / (?:U|w(?= \S+@)) (\S+)/g).filter(
         (name) => !isInOldSystem(name),
       ),
   },
