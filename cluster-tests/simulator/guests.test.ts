@@ -78,6 +78,16 @@ describe.each([false, true])('with calibration: %s', (measures) => {
     expect(first?.units).not.toEqual(second?.units);
   });
 
+  test('two graphics cards with the same bug do not confirm each other', async () => {
+    const guests = ['x', 'y', 'z'].map((owner) => ({ owner, hasCardBug: true }));
+    // Always another guest, never a member.
+    const undo: Undo = ({ guestNetwork }) => void Object.assign(guestNetwork, { draw: () => 0 });
+    const options = { guests, measures, undo, scenario: CALM };
+    const { violation, simulatedGuests } = await simulateGuests(1, options);
+    expect(violation).toBeUndefined();
+    expect(Object.values(simulatedGuests.entries).some(({ out }) => out?.evidence)).toBe(true);
+  });
+
   test('honest guests confirm each other', async () => {
     const { violation, simulatedGuests } = await simulateGuests(1, {
       guests: HONEST,

@@ -38,6 +38,8 @@ export interface SimulatedGuest {
   readonly lies?: 'once' | number;
   /** Those of a gang know which results the others have changed, and change them alike. */
   readonly isInGang?: boolean;
+  /** Its graphics card changes every result, in the same way as all others with that bug. */
+  readonly hasCardBug?: boolean;
   /** It takes work and never answers; it signs the right blocks and sends others; its signature is wrong. */
   readonly trick?: 'silence' | 'swap' | 'forgery';
 }
@@ -150,7 +152,7 @@ export class SimulatedGuests {
         stages: {
           cacheBytes: tools?.cacheBytes ?? 0,
           openOrigin: guest.origin(fromHub, fromHub),
-          openForward: () => this.#lyingForward(simulatedGuest, tools?.openForward()),
+          openForward: (options) => this.#lyingForward(simulatedGuest, tools?.openForward(options)),
         },
         methods: (methods) => tricky(simulatedGuest, guest.methods(methods)),
       },
@@ -171,7 +173,8 @@ export class SimulatedGuests {
   }
 
   /** @returns the bit that it changes in this result, or 0 */
-  #lie(simulatedGuest: SimulatedGuest, input: number): number {
+  #lie(simulatedGuest: SimulatedGuest, input: number, mayUseGpu: boolean): number {
+    if (simulatedGuest.hasCardBug) return Number(mayUseGpu);
     const { lies = 0, isInGang = false } = simulatedGuest;
     const known = this.#seen.get(input);
     const wants = lies === 'once' ? !this.#lied.has(simulatedGuest) : this.#world.rng.chance(lies);
@@ -186,7 +189,8 @@ export class SimulatedGuests {
     const quantize: HolderPorts['kernels']['quantize'] = async (job) => {
       const result = await ports.kernels.quantize(job);
       const into = job.targets[0]?.into ?? new Uint8Array(1);
-      into[0] = (into[0] ?? 0) ^ this.#lie(simulatedGuest, mixAll([job.source]));
+      into[0] =
+        (into[0] ?? 0) ^ this.#lie(simulatedGuest, mixAll([job.source]), job.mayUseGpu === true);
       const digests = job.targets.map((target) => sha256(target.into));
       if (simulatedGuest.trick === 'swap') into[1] = (into[1] ?? 0) ^ 1;
       return result.ok ? { ok: true, digests } : result;
@@ -206,7 +210,8 @@ export class SimulatedGuests {
         const numbers = [...job.state.values()][0] ?? new Float32Array();
         const input = mixAll([new Uint8Array(numbers.buffer, numbers.byteOffset, 256)]);
         // High enough to change the rounded number.
-        if (job.sums) job.sums[11] = (job.sums[11] ?? 0) ^ this.#lie(simulatedGuest, input);
+        if (job.sums)
+          job.sums[11] = (job.sums[11] ?? 0) ^ this.#lie(simulatedGuest, input, !job.isCpuOnly);
         return result;
       };
       return { ...layer, run };

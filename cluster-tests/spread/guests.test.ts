@@ -5,8 +5,9 @@
  * @module-tag long
  */
 
-import { rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { isWithoutEmulator, withEmulatedCard } from '../gpu/emulated-card.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
@@ -24,6 +25,7 @@ beforeAll(() => mustRunQuantd(queue.release('alone')), WAIT.timeout);
 afterEach(endDaemons);
 afterAll(queue.close);
 
+const hasCard = !isWithoutEmulator("a guest's card");
 const GUEST_OF_A = { role: 'guest', args: ['--busy', '100', '--agree', 'org/a'] } as const;
 
 test('two guests make a release; if one lies, a trusted machine decides', async () => {
@@ -33,16 +35,29 @@ test('two guests make a release; if one lies, a trusted machine decides', async 
   const [ada, bob] = await Promise.all([
     join(nas, 'ada', {
       role: 'guest',
-      args: [...agreed, '--credit', 'attic lab', '--download', '200Mbit'],
+      args: [...agreed, '--credit', 'attic lab', '--download', '200Mbit', '--gpu', 'on'],
+      environment: hasCard ? withEmulatedCard({ log: at('card.log') }) : {},
     }),
     join(nas, 'bob', { role: 'guest', args: [...agreed, '--agree', 'org/a'], kernels: 'unit' }),
   ]);
 
+  if (hasCard) {
+    const cards = async () =>
+      (await nas.view()).guests?.flatMap(({ machines }) =>
+        machines.flatMap((one) => one.cards ?? []),
+      );
+    await expect
+      .poll(cards, WAIT)
+      .toMatchObject([{ refinedBytesPerSecond: expect.toSatisfy(Boolean) }]);
+  }
+  writeFileSync(at('card.log'), '');
   const honest = startRun([...release('spread', ['a']), '--spread'], nas.data);
   await expect.poll(async () => (await ada.view()).visit?.asked.length, WAIT).toBe(1);
   await mustRunQuantd(['agree', 'org/a'], { data: ada.data });
   await honest.done;
   await queue.expectSame('spread', 'a');
+  // Only another guest checks the run, so no card may take part.
+  expect(readFileSync(at('card.log'), 'utf8')).toBe('');
   expect(text('spread', 'a', 'README.md')).toMatch(
     /Built by (attic lab and confirmed by a guest machine|a guest machine and confirmed by attic lab)/,
   );

@@ -20,6 +20,7 @@ interface Joining {
   readonly args?: readonly string[];
   /** As in lying-guest.cjs. */
   readonly kernels?: string;
+  readonly environment?: Readonly<Record<string, string>>;
 }
 
 export async function openQueue(models: readonly string[], options: readonly string[]) {
@@ -33,11 +34,16 @@ export async function openQueue(models: readonly string[], options: readonly str
   ];
   const text = (out: string, name: string, file: string): string =>
     readFileSync(at(out, `${name}-GGUF`, file), 'utf8');
-  const start = (name: string, args: readonly string[], kernels?: string): Promise<Daemon> => {
+  const start = (name: string, args: readonly string[], joining: Joining = {}): Promise<Daemon> => {
+    const { kernels } = joining;
     const preload = JSON.stringify(join(root, 'cluster-tests/support/lying-guest.cjs'));
     const changed = { NODE_OPTIONS: `--require=${preload}`, KERNELS: kernels ?? '' };
     const files = { ARMED: at(`${name}-armed`), HELD: at(`${name}-held`) };
-    const environment = { HF_ENDPOINT: hub.url, ...(kernels && { ...changed, ...files }) };
+    const environment = {
+      HF_ENDPOINT: hub.url,
+      ...joining.environment,
+      ...(kernels && { ...changed, ...files }),
+    };
     return startDaemon([...args, '--name', name], { data: at(name), environment });
   };
   return {
@@ -49,10 +55,10 @@ export async function openQueue(models: readonly string[], options: readonly str
     join: async (
       coordinator: Daemon,
       name: string,
-      { role = 'worker', args = [], kernels }: Joining = {},
+      { role = 'worker', args = [], ...joining }: Joining = {},
     ): Promise<Daemon> => {
       const { token } = await coordinator.cluster.invite({ role, uses: 1, ttlSeconds: 600 });
-      return await start(name, ['join', token, '--threads', '1', ...args], kernels);
+      return await start(name, ['join', token, '--threads', '1', ...args], joining);
     },
     /** The release has the GGUFs and the pure lockfile of the one in `alone`, and verifies. */
     expectSame: async (out: string, name: string): Promise<void> => {

@@ -1,6 +1,6 @@
 /** Keeps work away from the graphics cards, because its result has to vouch for that of another machine. */
 
-import type { ForwardKernels, ForwardOptions, Kernels } from '../../ports/index.ts';
+import type { ForwardKernels, ForwardOptions, Kernels, PreparedLayer } from '../../ports/index.ts';
 import type { Offer } from './offers.ts';
 
 interface ComputingPorts {
@@ -12,6 +12,10 @@ interface ComputingPorts {
 export function quantizingOnCpu<Own extends Kernels>(kernels: Own): Own {
   const quantize: Kernels['quantize'] = (job) => kernels.quantize({ ...job, mayUseGpu: false });
   return { ...kernels, quantize };
+}
+
+export function runningOnCpu(layer: PreparedLayer): PreparedLayer {
+  return { ...layer, run: (job, signal) => layer.run({ ...job, isCpuOnly: true }, signal) };
 }
 
 export function onCpuOnly<Ports extends ComputingPorts>(ports: Ports): Ports {

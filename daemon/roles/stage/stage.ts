@@ -36,6 +36,7 @@ import type {
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
+import { runningOnCpu } from '../shared/cpu-only.ts';
 import { guardMappedWeights } from '../shared/mapped-weights.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { BlobStore, KeptBlob } from './blob-store.ts';
@@ -175,7 +176,10 @@ export class Stage {
         this.#variants.delete(index);
         throw error;
       });
-      const task = { ...lease, collect: new Set(lease.collect), layer: weights.layer };
+      const layer = lease.isCpuOnly
+        ? (at: number) => weights.layer(at).then(runningOnCpu)
+        : weights.layer;
+      const task = { ...lease, collect: new Set(lease.collect), layer };
       const result = await this.begun.run(this.#runner, task, io, signal);
       return { ...result, detour: weights.variant.weights.detour };
     } finally {
