@@ -12,7 +12,7 @@ export function withLimitOptions<A extends unknown[], O extends OptionValues>(
     .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
     .option(
       '--gpu <on|off|index>',
-      'the graphics card to compute on (default: on, but off for a guest)',
+      'the graphics cards to compute on: all, none or one (default: on, but off for a guest)',
     )
     .option(
       '--hours <hours>',

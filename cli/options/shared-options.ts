@@ -44,7 +44,7 @@ export function withDaemonOptions<A extends unknown[], O extends OptionValues>(
     .option('--solo', 'start a daemon for this command alone, even if one is running')
     .addOption(dataOption())
     .option('--threads <n>', 'threads of a daemon started for this command')
-    .option('--gpu <on|off|index>', 'the graphics card that this daemon computes on')
+    .option('--gpu <on|off|index>', 'the graphics cards that this daemon computes on')
     .option('--ram <size>', 'memory limit for that daemon, such as 2GiB')
     .addOption(new Option('--max-buffer-size <size>', 'alias for --ram').conflicts('ram'))
     .addOption(jsonOption());

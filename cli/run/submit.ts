@@ -105,7 +105,7 @@ async function warnOfUnmetGpu(client: Client, given: string | undefined): Promis
   const { gpu } = (await client.ask('GET', '/v1/limits')) as LimitsView;
   const wanted = parseLimits({ gpu: given }).gpu;
   // A daemon of an earlier version uses no card.
-  if ((gpu?.choice ?? 'off') === (wanted === 'on' ? 'best' : wanted)) return;
+  if ((gpu?.choice ?? 'off') === (wanted === 'on' ? 'all' : wanted)) return;
   const why = isOffAfterMismatch(gpu)
     ? `the card is off: ${gpu.why}. To try it again`
     : 'a daemon is already running. To change its limits';

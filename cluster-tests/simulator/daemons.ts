@@ -70,7 +70,9 @@ export function kernelsOf({ process, speed, fragments }: Life): OwnKernels {
 }
 
 export function offerOf(offer: MachineOffer): Offer {
-  return { threads: offer.threads, memoryBytes: offer.ramBytes, ...speedsOf(offer) };
+  const { threads, ramBytes, cards: listed } = offer;
+  const cards = listed && { list: () => listed, time: async () => undefined };
+  return { threads, memoryBytes: ramBytes, cards, ...speedsOf(offer) };
 }
 
 /** Of the length of a real one, and as quickly made as a digest. */

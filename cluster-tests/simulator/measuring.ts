@@ -57,7 +57,7 @@ import type { Process, World } from './world.ts';
 const SHARED_MS_MAX = 60_000;
 const LOOK_MS = 200;
 const MEMORY_BYTES = 1 << 28;
-// Enough for the calibration of any scenario, and for the chunks of a score.
+// Enough for the calibration of any scenario, and for two chunks of a score.
 const TEXT_CHUNKS = 256;
 const IMATRIX = 'world-imatrix.gguf';
 const KERNEL_SPEED = { leastMs: 1, bytesPerMs: 10_000 };
@@ -154,9 +154,10 @@ export class Measuring {
         if (hub?.hasNoWay.includes(machine) !== false) throw new Error('no way to the hub');
         return this.#hub.reader(process);
       },
-      openForward: () =>
+      openForward: (options) =>
         fakeForward({
           process,
+          mayUseGpu: options?.mayUseGpu,
           salt: damagesLayers ? (speed.salt ?? 0) : build.salt,
           chunkMs: slow?.machine === machine ? slow.times * chunkMs : chunkMs,
           fileOf: (path) => {
@@ -243,7 +244,7 @@ export class Measuring {
       ...plain,
       // `_MIX` is not scored, and has no Gram matrices.
       ...(best === 'MIX' ? { types: ['Q5_0_MIX'] } : { types: ['Q5_0'], best: true }),
-      scoreChunks: 2,
+      scoreChunks: this.#scenario.scoreChunks ?? 2,
     };
     return {
       request,
@@ -254,10 +255,11 @@ export class Measuring {
 
   /** Adds the ports of a calibration, and listens to its events. */
   #extend(life: Life, context: CommandContext): CommandContext {
+    const textChunks = (TEXT_CHUNKS * (this.#scenario.scoreChunks ?? 2)) / 2;
     const ports = {
       ...context.ports,
       ...this.toolsOf(life),
-      openTokenizer: () => ({ encode: async () => calibrationIds(TEXT_CHUNKS).slice(1) }),
+      openTokenizer: () => ({ encode: async () => calibrationIds(textChunks).slice(1) }),
       finished: this.files.openCache(this.#scenario.best === undefined),
     };
     const report = (event: RunEvent): void => {

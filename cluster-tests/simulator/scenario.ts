@@ -105,6 +105,8 @@ export interface QuantizeScenario extends Scenario {
 export interface MeasureScenario extends Scenario {
   readonly chunks: number;
   readonly replicas: number;
+  /** Of the score of `--best`. Default: 2. */
+  readonly scoreChunks?: number;
   /** 0 leaves it to each machine. */
   readonly ubatchChunks: number;
   /** Chunks that are bad, with the layer in which it shows. */

@@ -215,8 +215,13 @@ function streamed(seed: number): Partial<Scenario> {
 
 const references = new Map<string, BestResult>();
 
-async function runReference({ best, chunks, badAt }: MeasureScenario): Promise<BestResult> {
-  const key = JSON.stringify([best, chunks, [...badAt]]);
+async function runReference({
+  best,
+  chunks,
+  scoreChunks,
+  badAt,
+}: MeasureScenario): Promise<BestResult> {
+  const key = JSON.stringify([best, chunks, scoreChunks, [...badAt]]);
   const known = references.get(key);
   if (known !== undefined) return known;
   const machine = {
@@ -226,7 +231,7 @@ async function runReference({ best, chunks, badAt }: MeasureScenario): Promise<B
     slow: undefined,
     hub: undefined,
   };
-  const scenario = { ...machine, best, chunks, badAt, refines: true, quantizes: true };
+  const scenario = { ...machine, best, chunks, scoreChunks, badAt, refines: true, quantizes: true };
   const outcome = await simulateMeasure(1, { scenario });
   if (outcome.best === undefined)
     throw new Violation(`the reference run failed: ${outcome.violation}`);

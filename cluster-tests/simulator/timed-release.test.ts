@@ -108,3 +108,11 @@ test.each([
     expect(weightsSent).toBeLessThan(release.plan.sourceBytes);
   },
 );
+
+test('three slow machines do not hold up one with a graphics card, even over a fast link', async () => {
+  const secondsOf = async (speeds: number[]): Promise<number> => {
+    const cluster = { speeds, cards: [10], bytesPerSecond: 10 * LAN_BYTES_PER_SECOND };
+    return (await timeRelease(release, cluster)).all;
+  };
+  expect(await secondsOf([1, 1, 1, 1])).toBeLessThanOrEqual(1.03 * (await secondsOf([1])));
+});

@@ -3,12 +3,18 @@
  *
  *   layers + plan + processor seconds of each stage ──▶ placeHomes, Measurement, Schedule ──▶ seconds of each stage
  *
- * No byte is computed, so the model can have any size. Each machine has one processor and one full-duplex link,
- * and each serves its requests in order.
+ * No byte is computed, so the model can have any size. Each machine has one processor, one full-duplex link
+ * and perhaps a graphics card, and each serves its requests in order.
  */
 
 import { GROUP_CHUNKS, groupSizes } from '../../daemon/core/calibration/chunks.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
+import {
+  countLeases,
+  type Devices,
+  layerSpeed,
+  refiningSpeed,
+} from '../../daemon/core/schedule/devices.ts';
 import {
   LAYER_SHARE,
   placeHomes,
@@ -26,10 +32,11 @@ import {
   type ScheduleEvent,
 } from '../../daemon/core/schedule/schedule.ts';
 import type { LayerCost, Stage } from '../../daemon/core/schedule/stages.ts';
-import { byteSeconds, taskWork } from '../../daemon/core/schedule/task-costs.ts';
+import { byteSeconds, refiningShare, taskWork } from '../../daemon/core/schedule/task-costs.ts';
 import { Deferred } from '../../daemon/util/deferred.ts';
 import { Mutex } from '../../daemon/util/mutex.ts';
 import { rngOf } from './rng.ts';
+import { cardOf, FEEDING_SHARE } from './speeds.ts';
 import { Process, World } from './world.ts';
 
 export interface TimedRelease {
@@ -44,6 +51,8 @@ export interface TimedRelease {
 export interface TimedCluster {
   /** Relative to the first machine, which has the source. */
   readonly speeds: readonly number[];
+  /** Those of the first machines' graphics cards. */
+  readonly cards?: readonly number[];
   readonly bytesPerSecond: number;
 }
 
@@ -56,6 +65,7 @@ interface Pass {
 
 // For a byte that is sent or received at the full speed of a link, in the unit of `taskWork`: docs/internals/costs.md.
 const MOVING_WORK = 2;
+const THREADS = 8;
 
 class Resource {
   readonly #process: Process;
@@ -76,6 +86,7 @@ interface Machine {
   readonly peer: string;
   readonly speed: number;
   readonly processor: Resource;
+  readonly card: { readonly speed: number; readonly queue: Resource } | undefined;
   readonly up: Resource;
   readonly down: Resource;
   /** The layers whose weights it has, or has asked for. */
@@ -110,9 +121,12 @@ class Run {
   #homes: readonly Stage[] = [];
   weightsSent = 0;
 
-  constructor(release: TimedRelease, { speeds, bytesPerSecond }: TimedCluster, process: Process) {
+  constructor(release: TimedRelease, cluster: TimedCluster, process: Process) {
+    const { speeds, cards = [], bytesPerSecond } = cluster;
     const machineOf = (speed: number, at: number): Machine => ({
       ...{ peer: `machine ${at}`, speed, weights: new Map(), processor: new Resource(process) },
+      card:
+        cards[at] === undefined ? undefined : { speed: cards[at], queue: new Resource(process) },
       ...{ up: new Resource(process), down: new Resource(process) },
     });
     this.#release = release;
@@ -154,13 +168,45 @@ class Run {
     };
   }
 
-  #peers(pass: Pass) {
+  /** The multiplications per second of the first machine's processor. */
+  #offered(pass: Pass): number {
     const work = sum(this.#release.layers.map(({ multiplications }) => multiplications));
-    const offered = (tokensOf(pass) * work) / pass.seconds / LAYER_SHARE;
-    return this.#machines.map(({ peer, speed }, at) => ({
-      ...{ peer, speed: speed * offered, spaceBytes: Number.MAX_SAFE_INTEGER, isLocal: at === 0 },
+    return (tokensOf(pass) * work) / pass.seconds / LAYER_SHARE;
+  }
+
+  #peers(pass: Pass) {
+    const offered = this.#offered(pass);
+    return this.#machines.map((machine, at) => ({
+      ...{
+        peer: machine.peer,
+        speed: layerSpeed(this.#devices(machine, offered), { cardShare: 1 }),
+      },
+      ...{ spaceBytes: Number.MAX_SAFE_INTEGER, isLocal: at === 0 },
       lan: at === 0 ? undefined : this.#link,
     }));
+  }
+
+  #devices({ speed, card }: Machine, multiplicationsPerSecond: number): Devices {
+    const usual = { bytesPerSecond: this.#workPerSecond, multiplicationsPerSecond };
+    const cpu = {
+      threads: THREADS,
+      bytesPerSecond: speed * usual.bytesPerSecond,
+      multiplicationsPerSecond: speed * multiplicationsPerSecond,
+    };
+    return { cpu, cards: card === undefined ? [] : [cardOf(card.speed, usual)] };
+  }
+
+  /** @param seconds on the first machine's processor, of which a card can take `cardShare` */
+  async #compute(
+    { speed, processor, card }: Machine,
+    seconds: number,
+    cardShare: number,
+  ): Promise<void> {
+    const onCard = card === undefined ? 0 : cardShare * seconds;
+    await Promise.all([
+      processor.use((seconds - (1 - FEEDING_SHARE) * onCard) / speed),
+      card?.queue.use(onCard / card.speed),
+    ]);
   }
 
   #place(first: Pass): void {
@@ -172,7 +218,7 @@ class Run {
       ...{ layers, mayCut: () => true, returned: (blocks + gramBytes) / plan.sourceBytes },
       searchTokens: (tokens * seconds.search) / seconds.measure,
       scoreTokens: (tokens * seconds.score) / seconds.measure,
-      quantizing: (seconds.quantize * (peers[0]?.speed ?? 0)) / plan.sourceBytes,
+      quantizing: (seconds.quantize * this.#offered(first)) / plan.sourceBytes,
     };
     const left = { groups: first.groups.length, tokens };
     const pass = { ...work, peers, left, byteSeconds: byteSeconds(this.#workPerSecond) };
@@ -240,9 +286,9 @@ class Run {
         await this.#send(holder, machine, tokens * (own[0]?.travel?.state ?? 0));
         const seconds = tokens * tokenSeconds * sum(own.map((each) => each.multiplications));
         await computed;
-        computed = machine.processor
-          .use(seconds / machine.speed)
-          .then(() => stateAt(group, to, at).resolve(machine));
+        computed = this.#compute(machine, seconds, 1).then(() =>
+          stateAt(group, to, at).resolve(machine),
+        );
       }
       await computed;
       feed({ kind: 'stage-done', peer, lease: lease.lease });
@@ -279,7 +325,7 @@ class Run {
         this.weightsSent += task.group.sourceBytes;
         await this.#send(this.#local, machine, task.group.sourceBytes);
       }
-      await machine.processor.use(taskWork(task) / this.#workPerSecond / machine.speed);
+      await this.#compute(machine, taskWork(task) / this.#workPerSecond, refiningShare(task));
       await this.#send(machine, this.#local, task.memoryBytes - task.group.sourceBytes);
       feed({ ...lease, kind: 'task-answered' });
       if (--open === 0) finished.resolve();
@@ -293,10 +339,15 @@ class Run {
       const layers = Array.from({ length: to - from }, (_, at) => from + at);
       for (const peer of peers) feed({ kind: 'layers-held', peer, layers });
     }
-    const peers = this.#machines.map(({ peer, speed }, at) => ({
-      ...{ peer, speed: speed * this.#workPerSecond, leasesMax: 10, isLocal: at === 0 },
-      ...{ memoryBytes: 2 ** 32, diskBytes: 1e12, link: at === 0 ? undefined : this.#link },
-    }));
+    const peers = this.#machines.map((machine, at) => {
+      const devices = this.#devices(machine, 1);
+      return {
+        ...countLeases(devices, at === 0),
+        ...{ peer: machine.peer, isLocal: at === 0 },
+        ...{ speed: devices.cpu.bytesPerSecond, refiningSpeed: refiningSpeed(devices) },
+        ...{ memoryBytes: 2 ** 32, diskBytes: 1e12, link: at === 0 ? undefined : this.#link },
+      };
+    });
     feed({ kind: 'peers-joined', peers });
     await finished.promise;
   }

@@ -11,7 +11,7 @@
 
 import type { Clock } from '../../daemon/ports/index.ts';
 import type { Rng } from './rng.ts';
-import type { Hardware } from './speeds.ts';
+import { computeMs, type Hardware } from './speeds.ts';
 
 interface Entry {
   atMs: number;
@@ -176,9 +176,12 @@ export class Process {
     });
   }
 
-  /** As `later`, for work that takes the processor. */
-  compute<T>(milliseconds: number, what: string, work: () => T): Promise<T> {
-    const afterMs = this.hardware?.processor.take(milliseconds, this.world.nowMs) ?? milliseconds;
+  /** As `later`, for work that takes the processor, or a graphics card if it suits one. */
+  compute<T>(milliseconds: number, what: string, work: () => T, suitsCard = false): Promise<T> {
+    const { hardware, world } = this;
+    const afterMs = hardware
+      ? computeMs(hardware, milliseconds, suitsCard, world.nowMs)
+      : milliseconds;
     return this.later(afterMs, what, work);
   }
 

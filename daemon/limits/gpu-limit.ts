@@ -1,9 +1,10 @@
 /**
- * Keeps the graphics card within the limits of this machine.
+ * Keeps the graphics cards within the limits of this machine.
  *
  *   --gpu, the role ──▶ decideGpu ──▶ choose        a mismatch ──▶ the limits file        a pause ──▶ release
  */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { reasonOf } from '../../proto/fault.ts';
 import type { GraphicsCard } from '../../proto/peer/peer-messages.ts';
 import type { GpuDecision } from '../../proto/reports/upkeep.ts';
@@ -20,6 +21,8 @@ interface DaemonSettings {
   /** Undefined if the daemon works for no other machine. */
   readonly peering: { readonly begins: 'up' | 'join' } | undefined;
 }
+
+const FINDING_MS_MAX = 3000;
 
 export class GpuLimit {
   readonly #store: LimitStore;
@@ -61,9 +64,9 @@ export class GpuLimit {
     return cards.map((card) => (card.isOff ? { ...card, why: limit } : card));
   }
 
-  /** Lists the cards, unless that is done. */
+  /** Lists the cards, unless that is done. A driver that hangs does not hold up the caller for long. */
   async findCards(): Promise<void> {
-    await this.#gpu?.find();
+    await Promise.race([this.#gpu?.find(), sleep(FINDING_MS_MAX, undefined, { ref: false })]);
   }
 
   /** Call it once, with a card that is still off. */

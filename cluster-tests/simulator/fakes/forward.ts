@@ -11,6 +11,7 @@
 import { crc32 } from 'node:zlib';
 import { rowBytes } from '../../../daemon/core/gguf/block-types.ts';
 import { countsOffset, gramOffset } from '../../../daemon/core/importance/statistics.ts';
+import { LAYER_SHARE } from '../../../daemon/core/schedule/homes.ts';
 import type {
   ForwardKernels,
   Layer,
@@ -21,6 +22,7 @@ import type {
   WeightPiece,
 } from '../../../daemon/ports/index.ts';
 import { assert } from '../../../daemon/util/assert.ts';
+import { USUAL_MULTIPLICATIONS_PER_SECOND } from '../speeds.ts';
 import type { Process } from '../world.ts';
 
 /** The token whose id is the number of its chunk; the first may be the vocabulary's bos. */
@@ -37,9 +39,10 @@ interface FakeLayer {
 
 interface FakeForwardParts {
   readonly process: Process;
+  readonly mayUseGpu?: boolean | undefined;
   /** Of the program: what kernels that give other numbers do to each weight. */
   readonly salt: number;
-  /** Of one chunk in one layer. */
+  /** Of one chunk in one layer, unless the machine has `hardware`. */
   readonly chunkMs: number;
   /** The bytes of a file, as they are on this machine's disk now. */
   readonly fileOf: (path: string) => Uint8Array | undefined;
@@ -53,6 +56,7 @@ export const fakeScratchSizes: SizeScratch = (_, { chunks, positions }) => 64 * 
 
 export function fakeForward({
   process,
+  mayUseGpu,
   salt,
   chunkMs,
   fileOf,
@@ -66,6 +70,11 @@ export function fakeForward({
   const countOverwritten = (placed: readonly PlacedWeight[]): number =>
     placed.filter(({ pieces }) => pieces.some((each) => 'path' in each && isOverwritten(each.path)))
       .length;
+  const msOf = ({ multiplications }: Layer, { chunks, positions }: LayerJob): number =>
+    process.hardware === undefined
+      ? chunkMs * chunks
+      : (1000 * chunks * positions * multiplications) /
+        (LAYER_SHARE * USUAL_MULTIPLICATIONS_PER_SECOND);
   return {
     isa: 'scalar',
     threads: 1,
@@ -81,9 +90,14 @@ export function fakeForward({
           scratchBytes: (chunks, positions) =>
             fakeScratchSizes(layer, { chunks, positions, threads: 1 }),
           run: (job) =>
-            process.compute(chunkMs * job.chunks, 'run layer', () => ({
-              bad: runLayer({ layer, weights: mixed ^ countOverwritten(weights) }, job, isBad),
-            })),
+            process.compute(
+              msOf(layer, job),
+              'run layer',
+              () => ({
+                bad: runLayer({ layer, weights: mixed ^ countOverwritten(weights) }, job, isBad),
+              }),
+              mayUseGpu,
+            ),
           close: () => undefined,
         };
       });

@@ -19,7 +19,7 @@ import { finishGram, sumsKernels } from '../../reference/finish-gram.ts';
 import { sumErrors } from '../../reference/sum-errors.ts';
 import { mixInto } from '../rng.ts';
 import { sha256 } from '../sha256.ts';
-import { typeCosts } from '../speeds.ts';
+import { REFINED_COST, typeCosts } from '../speeds.ts';
 import type { Process } from '../world.ts';
 
 /** Blocks of `type`, of rows of `columns` elements that are stored as `element`. */
@@ -72,12 +72,19 @@ export function fakeKernels(
   const costOf = ({ targets }: QuantizeJob): number =>
     process.hardware === undefined
       ? 1
-      : targets.reduce((sum, { type }) => sum + (typeCosts[blockTypeById(type) ?? 'F32'] ?? 1), 0);
+      : targets.reduce(
+          (sum, { type, isRefined }) =>
+            sum + (isRefined ? REFINED_COST : (typeCosts[blockTypeById(type) ?? 'F32'] ?? 1)),
+          0,
+        );
   return {
     info: { isa: 'scalar', isas: ['scalar'], threads: 1, quantizers: [] },
     quantize: (job) =>
-      process.compute(leastMs + (costOf(job) * job.source.length) / bytesPerMs, 'quantize', () =>
-        perform(job, salt),
+      process.compute(
+        leastMs + (costOf(job) * job.source.length) / bytesPerMs,
+        'quantize',
+        () => perform(job, salt),
+        job.targets.some(({ isRefined }) => isRefined),
       ),
     sha256: (bytes) => process.later(digestMs(bytes), 'sha256', () => sha256(bytes)),
     ...sumsKernels,

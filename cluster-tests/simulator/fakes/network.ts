@@ -17,6 +17,7 @@ import type {
   MemberRole,
   PeerId,
   PeerMessage,
+  Standing,
 } from '../../../proto/peer/peer-messages.ts';
 import { nearLink } from '../../support/network/near-link.ts';
 import type { Rng } from '../rng.ts';
@@ -237,7 +238,7 @@ export function peerIdOf(name: string): PeerId {
 }
 
 export type MachineOffer = Pick<Hello, 'threads' | 'ramBytes' | 'diskBytes' | 'bytesPerSecond'> &
-  Partial<Pick<Hello, 'multiplicationsPerSecond'>>;
+  Partial<Pick<Hello, 'multiplicationsPerSecond'> & Pick<Standing, 'cards'>>;
 
 /** A machine that names only one speed offers it for layers too. */
 export function speedsOf({ bytesPerSecond, multiplicationsPerSecond }: MachineOffer) {
@@ -245,13 +246,15 @@ export function speedsOf({ bytesPerSecond, multiplicationsPerSecond }: MachineOf
 }
 
 /** What a machine says of itself. */
-export function peerOf(peer: PeerId, role: MemberRole, offer: MachineOffer): ConnectedPeer {
+export function peerOf(peer: PeerId, role: MemberRole, machine: MachineOffer): ConnectedPeer {
+  const { cards = [], ...offer } = machine;
   const version = '0.0.0';
   const contract = 'det-1';
   return {
     peer,
     role,
     ...nearLink,
+    cards: () => cards,
     hello: {
       ...{ kind: 'hello', version, contract, name: peer, isa: 'scalar', ...offer },
       ...speedsOf(offer),

@@ -34,7 +34,7 @@ const FORGIVING_MS = 60_000;
 // The driver reports the load of its last sampling period.
 const SAMPLING_MS = 500;
 const UNTIMED: Readonly<Record<GpuWorkKind, Speeds>> = {
-  layers: { gpu: 2e12, cpu: 0 },
+  layers: { gpu: 2e13, cpu: 0 },
   weights: { gpu: 5e7, cpu: 0 },
 };
 
@@ -143,6 +143,7 @@ export class CardWorker {
   /** Lets it try again after a fault, with new tests. */
   reset(): void {
     this.#barred = undefined;
+    this.#speeds = {};
     void this.#turns.run(async () => this.close());
   }
 

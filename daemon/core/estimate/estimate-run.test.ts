@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { cardOf } from '../../../cluster-tests/simulator/speeds.ts';
 import { atOnce } from '../../../cluster-tests/support/at-once.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
@@ -275,16 +276,45 @@ test('layers are distributed by matmul speed, not by quantization speed', () => 
   const requested = { embeddingRows: 1, chunks: 160, freeBytes: 4096 * MIB, ...layers };
   const offers = [1e8, 1e8].map((speed) => ({ ...withSpace, speed }));
   const request = requestOf({ ...requested, offers });
-  const rates = [1e10, 8e10];
+  const rates = [1e10, 3.5e10];
   const peers = request.peers.map((peer, at) => ({
     ...peer,
     devices: cpuAlone(peer.speed, 2 * (rates[at] ?? 0)),
   }));
   const work = 1000 * COLUMNS * 512;
-  // One layer and eight; and the first group through both.
-  const longest = Math.max(1 / 1e10, 8 / 8e10) * work * 160;
-  const fill = Math.min(1 / 1e10, 8 / 8e10) * work * 8;
+  // Two layers and seven; and the first group through both.
+  const longest = Math.max(2 / 1e10, 7 / 3.5e10) * work * 160;
+  const fill = Math.min(2 / 1e10, 7 / 3.5e10) * work * 8;
   expect(measuring({ ...request, peers })).toBeCloseTo(longest + fill, 6);
+});
+
+test('a card takes the layers that it can run, and a slow machine is told why it gets none', () => {
+  const offer = {
+    name: '',
+    leasesMax: 4,
+    memoryBytes: 4096 * MIB,
+    diskBytes: 4096 * MIB,
+    speed: 1e8,
+  };
+  const requested = { ...one, layerRows: Array(32).fill(100), chunks: 160 };
+  const alone = measuring(requestOf({ ...requested, offers: [offer] }));
+  const request = requestOf({ ...requested, offers: [offer, offer] });
+  const peers = request.peers.map(({ devices: { cpu }, ...peer }) => {
+    return { ...peer, devices: { cpu, cards: peer.isLocal ? [cardOf(10, cpu)] : [] } };
+  });
+  const withShare = (cardShare: number): EstimateRequest => {
+    return {
+      ...request,
+      peers,
+      measuring: request.measuring && { ...request.measuring, cardShare },
+    };
+  };
+  expect(measuring(withShare(1))).toBeCloseTo(alone / 10);
+  expect(estimateRun(withShare(1))).toMatchObject({
+    weak: [{ name: 'box 1', why: expect.stringContaining('so much slower') }],
+    basis: expect.arrayContaining(['on card']),
+  });
+  expect(estimateRun(withShare(0))).toEqual(estimateRun(request));
 });
 
 const one: TypeChoice = {

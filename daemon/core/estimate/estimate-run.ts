@@ -16,7 +16,7 @@ import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts'
 import { hintOf } from '../../../proto/remedy.ts';
 import { sizeText } from '../../../proto/sizes.ts';
 import { limitTexts } from '../schedule/balance.ts';
-import { whyLinkBound } from '../schedule/homes.ts';
+import { WHY_TOO_SLOW, whyLinkBound } from '../schedule/homes.ts';
 import { type FitFault, type FitRemedy, faultsOf, RESERVE_BYTES } from './fit.ts';
 import {
   type PeerWork,
@@ -123,12 +123,13 @@ export function wholeSeconds(
 /** Why a worker that is strong enough is left out of a stage. */
 function whyIdle(
   { measuring }: EstimateRequest,
-  { linkBound, limit }: PlacedWork,
+  { linkBound, tooSlow, limit }: PlacedWork,
   { offer, stage }: PeerWork,
 ): string | undefined {
   const { peer, link, isFar, isLocal, devices } = offer;
   if (measuring && isFar && devices.cpu.multiplicationsPerSecond > 0 && stage === undefined)
     return 'it is not used for calibration, since the others would wait for its internet connection';
+  if (!isLocal && tooSlow?.includes(peer)) return `it gets no layers: ${WHY_TOO_SLOW}`;
   if (link && linkBound.includes(peer)) return `it gets no layers: ${whyLinkBound(link)}`;
   return isLocal ? undefined : limit && `it cannot help with quantizing: ${limitTexts[limit]}`;
 }

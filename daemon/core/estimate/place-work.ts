@@ -58,6 +58,8 @@ export interface PlacedWork {
   readonly homes?: { readonly stages: readonly Stage[]; readonly request: HomesRequest };
   /** Machines that get no layers because of their links. */
   readonly linkBound: readonly PeerId[];
+  /** Those that get none because they are much slower than another. */
+  readonly tooSlow?: readonly PeerId[] | undefined;
   /** Machines across the internet that run whole groups, each as a stage with all layers. */
   readonly whole: readonly Stage[];
   /** The layers whose home each machine is. */
@@ -135,7 +137,7 @@ function stagesOf(
   request: EstimateRequest,
   workers: readonly EstimateOffer[],
   strong: (from: readonly EstimateOffer[], part: WeakPeer['for']) => EstimateOffer[],
-): Pick<PlacedWork, 'stages' | 'whole' | 'unplaced' | 'homes' | 'linkBound'> {
+): Pick<PlacedWork, 'stages' | 'whole' | 'unplaced' | 'homes' | 'linkBound' | 'tooSlow'> {
   const { measuring, workersDownload, overlapsPasses } = request;
   const work = runWorkOf(request);
   if (work === undefined) return { stages: [], whole: [], unplaced: undefined, linkBound: [] };
@@ -156,12 +158,13 @@ function stagesOf(
   const sending = { workersDownload, byteSeconds: byteSeconds(workers[0]?.speed ?? 0) };
   const first = { ...sending, layers, mayCut: work.mayCut, peers, replicas, left };
   const asked = withWorkAhead(first, work, firstStage(request));
-  const { stages, whole, unplaced, linkBound = [] } = placeHomes(asked);
+  const { stages, whole, unplaced, linkBound = [], tooSlow } = placeHomes(asked);
   const homes = { stages, request: asked };
-  if (measuring === undefined) return { stages: [], whole: [], unplaced, homes, linkBound };
+  if (measuring === undefined)
+    return { stages: [], whole: [], unplaced, homes, linkBound, tooSlow };
   const takers = whole.map(({ peer }) => ({ from: 0, to: layers.length, peers: [peer] }));
   const measured = unplaced ? stages : stagesUpTo(stages, layers.length);
-  return { stages: measured, whole: takers, unplaced, homes, linkBound };
+  return { stages: measured, whole: takers, unplaced, homes, linkBound, tooSlow };
 }
 
 function firstStage({ measuring, searching, overlapsPasses }: EstimateRequest): HomeStage {

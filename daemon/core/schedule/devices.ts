@@ -17,8 +17,9 @@ export interface Devices {
   readonly cards: readonly GraphicsCard[];
 }
 
-// The work of a source byte in the benchmark of adapters/gpu/time-refining.ts.
-const REFINED_BYTE_WORK: number = weightWork({ type: 'Q4_K', isRefined: true }, 512, true) / 2;
+/** The work of a source byte in the benchmark of adapters/gpu/time-refining.ts. */
+export const REFINED_BYTE_WORK: number =
+  weightWork({ type: 'Q4_K', isRefined: true }, 512, true) / 2;
 // This many overlap reading and writing with computing.
 const LEASES_BEYOND_THREADS = 2;
 // About the tasks of one layer of an 8B model, since one task cannot fill a card.

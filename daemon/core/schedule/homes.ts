@@ -5,7 +5,8 @@
  *
  * The coordinator sends the weights over one link, in the order of the layers. A later stage therefore starts
  * later, and deserves fewer layers in the first pass; in the passes after it, equal shares are best. Over a slow
- * link the coordinator is faster alone, so it gives layers away only for a clear gain.
+ * link the coordinator is faster alone, so it gives layers away only for a clear gain. A machine that is much slower
+ * than the others also has to show a clear gain, or it lends only its disk and its memory.
  */
 
 import { moveLayers } from './move-layers.ts';
@@ -63,10 +64,19 @@ const SLOW_LINK_TIMES = 2;
 // Above 10 Gbit/s, as on loopback, the cost of sending is CPU time, not the link.
 const FAST_LINK_BYTES_PER_SECOND = 1.25e9;
 
+// Beside a machine that is this many times as fast, as with a graphics card, a slow one has only a layer or two.
+const SLOW_MACHINE_TIMES = 5;
+// Its stage takes as long as theirs, and delays every pass while the pipeline fills. The model counts that only once.
+const SLOW_MACHINE_GAIN_MIN = 0.25;
+
 export interface HomesPlacement extends StagePlacement {
   /** Peers that would get layers if their links were faster. */
   readonly linkBound?: readonly string[];
+  /** Peers that get none because they are much slower than another. */
+  readonly tooSlow?: readonly string[];
 }
+
+export const WHY_TOO_SLOW = 'it is so much slower that the other machines would wait for it';
 
 /** Why such peers get none, for the user. */
 export function whyLinkBound(link: LinkSpeed): string {
@@ -78,7 +88,7 @@ export function whyLinkBound(link: LinkSpeed): string {
 
 export function placeHomes(request: HomesRequest): HomesPlacement {
   const { firstLayer: first = 0, layers, peers, homes, mayCut, slowdown = 1 } = request;
-  const placement = placeLayers({
+  const placement = placeUnlessSlow({
     ...request,
     byteSeconds: slowdown * (request.byteSeconds ?? 0),
     layers: layers.slice(first),
@@ -100,6 +110,23 @@ export function placeHomes(request: HomesRequest): HomesPlacement {
 
 function shift<Range extends Pick<Stage, 'from' | 'to'>>(range: Range, layers: number): Range {
   return { ...range, from: range.from + layers, to: range.to + layers };
+}
+
+function placeUnlessSlow(request: HomesRequest): HomesPlacement {
+  const all = placeLayers(request);
+  const { peers, homes, replicas = 1 } = request;
+  if (homes !== undefined || replicas > 1 || all.unplaced !== undefined) return all;
+  const used = peers.filter(({ peer }) => all.stages.some((stage) => stage.peers.includes(peer)));
+  const fastest = Math.max(...used.map(({ speed }) => speed));
+  const slow = peers.filter(({ speed }) => speed > 0 && speed * SLOW_MACHINE_TIMES < fastest);
+  const tooSlow = slow.map(({ peer }) => peer);
+  if (slow.length === 0) return all;
+  if (!slow.some((peer) => used.includes(peer)))
+    return { ...all, tooSlow: tooSlow.filter((id) => !all.whole.some(({ peer }) => peer === id)) };
+  const without = placeLayers({ ...request, peers: peers.filter((peer) => !slow.includes(peer)) });
+  const limit = (1 - SLOW_MACHINE_GAIN_MIN) * runSeconds(request, without.stages);
+  const areNeeded = without.unplaced !== undefined || runSeconds(request, all.stages) <= limit;
+  return areNeeded ? all : { ...without, tooSlow };
 }
 
 function placeLayers(asked: HomesRequest): HomesPlacement {

@@ -16,11 +16,13 @@ import { DISK_SHARE, findHome, findPlannedStages } from '../../core/run/home-pla
 import { type Devices, layerSpeed } from '../../core/schedule/devices.ts';
 import {
   type HomeStage,
+  type HomesPlacement,
   type HomesRequest,
   placeHomes,
   type RunWork,
   stagesUpTo,
   sumOf,
+  WHY_TOO_SLOW,
   whyLinkBound,
   withWorkAhead,
 } from '../../core/schedule/homes.ts';
@@ -263,10 +265,10 @@ export class Homes {
       const request = work ? withWorkAhead(own, work, stage) : { ...own, firstLayer: 0 };
       const present = new Map(peers.map(({ peer }) => [peer, !paces.has(peer)]));
       const homes = followed && work && findPlannedStages(followed.plan, work, present);
-      const { stages, unplaced, linkBound = [] } = placeHomes({ ...request, homes });
+      const { stages, unplaced, ...idle } = placeHomes({ ...request, homes });
       this.#placed = unplaced === undefined ? { stages, among } : undefined;
       this.#layers = request.layers;
-      this.#notice(linkBound);
+      this.#notice(idle);
     }
     return this.#placed && stagesUpTo(this.#placed.stages, pass.layers.length, pass.firstLayer);
   }
@@ -336,14 +338,12 @@ export class Homes {
     return Math.max(0, hello.diskBytes - sizes.reduce((sum, bytes) => sum + bytes, 0));
   }
 
-  #notice(linkBound: readonly PeerId[]): void {
+  #notice({ linkBound = [], tooSlow = [] }: Pick<HomesPlacement, 'linkBound' | 'tooSlow'>): void {
     for (const { peer, hello, link } of this.workers) {
-      if (!linkBound.includes(peer) || this.#run.noticed.has(peer)) continue;
+      if (![...linkBound, ...tooSlow].includes(peer) || this.#run.noticed.has(peer)) continue;
       this.#run.noticed.add(peer);
-      this.#report({
-        type: 'notice',
-        text: `${hello.name} gets no layers: ${whyLinkBound(link())}`,
-      });
+      const why = tooSlow.includes(peer) ? WHY_TOO_SLOW : whyLinkBound(link());
+      this.#report({ type: 'notice', text: `${hello.name} gets no layers: ${why}` });
     }
   }
 }

@@ -25,7 +25,7 @@ export interface OwnStage {
   readonly close: () => void;
 }
 
-// Embeddings are a small part of the work.
+// Embeddings are a small part of the work. Beside a graphics card their projections are not, so it takes those too.
 const EMBEDDING_THREADS = 1;
 
 export function openOwnStage(of: Measuring, ports: MeasurePorts, processor: Semaphore): OwnStage {
@@ -79,7 +79,9 @@ function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
 
 function openOwnWeights(of: Measuring, ports: MeasurePorts) {
   const { reference, forward, model, chains, calibration } = of;
-  const embeddingKernels = guardMappedWeights(ports.openForward({ threads: EMBEDDING_THREADS }));
+  const embeddingKernels = guardMappedWeights(
+    ports.openForward({ threads: EMBEDDING_THREADS, mayUseGpu: true }),
+  );
   const locatePieces = (
     wanted: readonly WeightSource[],
     passed: PassedModel,
