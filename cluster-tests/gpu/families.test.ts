@@ -74,6 +74,32 @@ describe.skipIf(isWithoutEmulator('--best on a card'))('--best on a card', async
     compare(join('fixtures', 'published', family), 'Q4_K_M'),
   );
 
+  test('lets the cores make plain types while it calibrates', async () => {
+    const make = async (machine: Machine) => {
+      const out = join(scratch.path, `out-${runs++}`);
+      const args = [
+        'fixtures/published/qwen3',
+        '--type',
+        'Q4_K_M',
+        '--calibration',
+        'default',
+        ...TEXT,
+        '--out',
+        out,
+        '--json',
+      ];
+      const options = { data: dataOf(machine) };
+      const planned = await mustRunQuantd(['plan', ...args], options);
+      await mustRunQuantd(['quantize', ...args], options);
+      return { plan: planned.stdout, files: readFiles(out) };
+    };
+    const [onCpu, onCard] = [await make('cpu'), await make('small')];
+    const overlapping = /"overlaps":\[[^\]]*"windows"/;
+    expect(onCpu.plan).not.toMatch(overlapping);
+    expect(onCard.plan).toMatch(overlapping);
+    expect(onCard.files).toEqual(onCpu.files);
+  });
+
   test('takes the experts of a layer in parts if they exceed its memory', async () => {
     const experts = 160;
     const model = await openPublished('granite-moe');

@@ -32,6 +32,7 @@ import { makeScratch } from '../support/quantd.ts';
 const GIB = 2 ** 30;
 const COMMANDS = {
   plain: { types: ['Q4_K_M'] },
+  calibrated: { types: ['Q4_K_M'], calibration: { default: true } },
   best: {
     types: ['Q4_K_M'],
     best: true,
@@ -49,6 +50,7 @@ interface Home {
   readonly memory: number;
   readonly workerDisks?: readonly number[];
   readonly threads?: number;
+  readonly hasCard?: true;
   readonly options?: { readonly stream?: true; readonly keepSource?: true };
   readonly begun?: BegunWindows;
 }
@@ -140,6 +142,7 @@ function describeHome(home: Home): RunConditions {
       ...memory,
       threads,
       computes: threads > 0,
+      hasCard: home.hasCard === true,
       holdsTwoWindows: true,
       isCluster,
       prefersOneWindow: false,
@@ -169,6 +172,7 @@ function summarize({
 }
 
 const plain = { command: 'plain', from: 'hub', disk: 500, memory: 16 } as const;
+const calibrated = { command: 'calibrated', from: 'disk', disk: 500, memory: 128 } as const;
 const best = { ...plain, command: 'best' } as const;
 
 test.each<[string, Home, string]>([
@@ -195,6 +199,18 @@ test.each<[string, Home, string]>([
     'a coordinator without threads',
     { ...plain, disk: 30, threads: 0, workerDisks: [100] },
     'one window',
+  ],
+  ['a calibrated type', calibrated, 'one window'],
+  ['a calibrated type beside a card', { ...calibrated, hasCard: true }, 'windows'],
+  [
+    'a calibrated type beside a card, on one thread',
+    { ...calibrated, hasCard: true, threads: 1 },
+    'one window',
+  ],
+  [
+    'a calibrated type that has lost its card',
+    { ...calibrated, begun: { storedLayers: 4 } },
+    'windows',
   ],
   ['--best with ample memory', { ...best, from: 'disk', memory: 128 }, 'windows'],
   ['--best with little memory', { ...best, from: 'disk' }, 'shared sweeps'],

@@ -49,6 +49,8 @@ export interface RunMachines extends Machines {
   readonly threads: number;
   /** False if this machine only coordinates. */
   readonly computes: boolean;
+  /** Whether this machine has a graphics card for its passes. */
+  readonly hasCard: boolean;
   /** All of this machine's memory, which the page cache shares. */
   readonly totalMemoryBytes: number;
   /** Whether it has the memory to refine one window while it calibrates another. */

@@ -103,6 +103,9 @@ export interface DiskPlan {
   readonly reservedBytes?: number;
 }
 
+// The cores start after two windows, and every boundary stores the activations of all chunks.
+const WINDOWS_BESIDE_CARD = 8;
+
 export function chooseStrategy(run: RunConditions): Strategy {
   const strategy = chooseWindows(run);
   const { homes, windows, overlaps } = strategy;
@@ -219,7 +222,21 @@ function planSeparate(
     const deferred = planWindows(run, 'all-but-score');
     if (deletesGram || hasSpace(deferred)) return deferred;
   }
-  return deletesGram ? planWindows(run, 'none') : single;
+  if (deletesGram) return planWindows(run, 'none');
+  return (isLarge ? undefined : planBesideCard(run)) ?? single;
+}
+
+/** While a graphics card calibrates one window, the cores make the plain types of an earlier one. */
+function planBesideCard(run: RunConditions): Strategy | undefined {
+  const { spec, machines, begun } = run;
+  const layers = spec.passes.calibration?.model.layers.length;
+  if (spec.calibration === undefined || layers === undefined || machines.isCluster)
+    return undefined;
+  // Its drafts would be lost in one window.
+  if (begun.storedLayers !== undefined) return planWindows(run, 'none');
+  if (!machines.hasCard) return undefined;
+  const strategy = planWindows(run, 'none', [Math.ceil(layers / WINDOWS_BESIDE_CARD)]);
+  return strategy.overlaps.windows === 'blocks' && hasSpace(strategy) ? strategy : undefined;
 }
 
 /** Shared sweeps store more activations. Without space for those, a slow run is better than none. */
@@ -264,7 +281,8 @@ function planSingle(run: RunConditions): Strategy {
   return { windows: [ALL_LAYERS], sharesSweeps: false, loading: 'on-demand', overlaps, disk };
 }
 
-function planWindows(run: RunConditions, sharing: Sharing): Strategy {
+/** @param sizes the numbers of layers that a window may have, largest first */
+function planWindows(run: RunConditions, sharing: Sharing, sizes = listWindowSizes(run)): Strategy {
   const { weights, disks, machines, begun } = run;
   const sharesSweeps = sharing !== 'none';
   const smallest = weights.cutWindows();
@@ -288,7 +306,7 @@ function planWindows(run: RunConditions, sharing: Sharing): Strategy {
     ? listPipelinedSizes(run).find((layers) => fits(layers, true))
     : undefined;
   const windowLayers =
-    begun.storedLayers ?? pipelined ?? listWindowSizes(run).find((size) => fits(size, false)) ?? 1;
+    begun.storedLayers ?? pipelined ?? sizes.find((size) => fits(size, false)) ?? 1;
   const windows = joinWindows(smallest, windowLayers);
   const homes = sharesSweeps ? placeIn(windows, pipelined !== undefined) : undefined;
   const cachedWindows = countCachedWindows(windows, machines.totalMemoryBytes);

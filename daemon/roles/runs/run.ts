@@ -194,7 +194,7 @@ async function chooseAndCalibrate(run: Run, lookahead: Lookahead): Promise<Chose
     return { outputs, imatrix: { importance: spec.importance, events: [] }, calibrators };
   const { calibrator, measured } = await (searched?.joinCalibration?.() ??
     calibrateAll(run, outputs, opened));
-  // Copying and verifying the drafts keeps only one core busy.
+  // Verifying the outputs keeps only one core busy.
   const isIdle = windows.overlap === 'blocks' && !windows.sharesSweeps;
   const joinReference =
     isIdle && measured.measuredAt === undefined

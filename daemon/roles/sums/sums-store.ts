@@ -24,7 +24,7 @@ import type { LayerSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, gramOffset, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
-import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
+import { ALL_LAYERS, type LayerRange } from '../../core/run/windows.ts';
 import type { DurableFiles, Kernels } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -52,7 +52,6 @@ interface Header {
   readonly home?: PeerId | undefined;
 }
 
-type LayerRange = Pick<LayerWindow, 'from' | 'to'>;
 type IsValid = (group: number, leftOut: readonly number[]) => boolean;
 
 const LENGTH_BYTES = 4;

@@ -110,6 +110,7 @@ function describeMachines(
   return {
     threads: kernels.info.threads,
     computes: offer.bytesPerSecond > 0,
+    hasCard: (offer.cards?.list().length ?? 0) > 0,
     memoryBytes: offer.memoryBytes,
     memoryBytesMax,
     totalMemoryBytes,
