@@ -212,7 +212,7 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
   const peers = opened && peersOf(opened);
   const gpuGuard = await openGpuGuard({ ...ports, gpu, log, peers });
   // Not earlier, or it would disturb the benchmarks of the CPU.
-  if (opened !== undefined) limits.gpu.keepCardsTimed();
+  if (opened !== undefined && settings.threads > 0) limits.gpu.keepCardsTimed();
   const service: Service = new Service({
     ...ports,
     gpu,

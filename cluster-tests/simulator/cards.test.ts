@@ -16,11 +16,13 @@ const withCard = { ...usual, card: 10 };
 // The default score has 16 chunks. The default calibration has nine times these tokens, which would take too long here.
 const TEXTS = { chunks: 256, scoreChunks: 16 };
 
-async function secondsOf(...machines: Speeds['machines']): Promise<number> {
+const secondsOf = (...machines: Speeds['machines']): Promise<number> => timeBest(TEXTS, machines);
+
+async function timeBest(texts: typeof TEXTS, machines: Speeds['machines']): Promise<number> {
   const speeds = { linkBytesPerSecond: LAN_BYTES_PER_SECOND, machines };
   const calm = { ...calmCalibration(machines.length - 1), chunkMs: 1, isStreamed: false };
   const { violation, doneMs } = await simulateBest(1, {
-    scenario: { ...calm, ...TEXTS, best: 'MIXR', speeds },
+    scenario: { ...calm, ...texts, best: 'MIXR', speeds },
   });
   expect(violation).toBeUndefined();
   const named = machines.map(({ speed, card }) => (card ? `${speed} with a card` : speed));
@@ -44,8 +46,11 @@ test('a second machine with a card makes it at least 1.6 times as fast', async (
 });
 
 test("a slow coordinator leaves the layers to a worker's card", async () => {
-  // It still projects the embeddings, which are a tenth of this model.
-  expect(await secondsOf(usual, withCard)).toBeLessThanOrEqual(1.5 * alone);
+  // In so short a run, the first layer seems to fit on it.
+  const texts = { chunks: 70, scoreChunks: 8 };
+  // It still projects the embeddings, which are a fifteenth of this model.
+  const most = 1.4 * (await timeBest(texts, [withCard]));
+  expect(await timeBest(texts, [usual, withCard])).toBeLessThanOrEqual(most);
 });
 
 soakTest('much slower machines cost nothing either', async () => {

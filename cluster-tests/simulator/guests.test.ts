@@ -8,6 +8,7 @@
 import { describe, expect, test } from 'vitest';
 import { outputFaults } from '../../daemon/roles/shared/faults.ts';
 import { FaultError } from '../../proto/fault.ts';
+import type { Comparison } from '../../proto/reports/guests.ts';
 import { chanceOf, playLiars } from './chances.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
 import { calmNetwork } from './fakes/network.ts';
@@ -80,12 +81,20 @@ describe.each([false, true])('with calibration: %s', (measures) => {
 
   test('two graphics cards with the same bug do not confirm each other', async () => {
     const guests = ['x', 'y', 'z'].map((owner) => ({ owner, hasCardBug: true }));
-    // Always another guest, never a member.
-    const undo: Undo = ({ guestNetwork }) => void Object.assign(guestNetwork, { draw: () => 0 });
-    const options = { guests, measures, undo, scenario: CALM };
-    const { violation, simulatedGuests } = await simulateGuests(1, options);
+    const compared: Comparison[] = [];
+    const undo: Undo = ({ guestNetwork, offloading }) => {
+      // Always another guest, never a member.
+      Object.assign(guestNetwork, { draw: () => 0 });
+      const keep = offloading.keep.bind(offloading);
+      offloading.keep = (comparison) => {
+        compared.push(comparison);
+        return keep(comparison);
+      };
+    };
+    const { violation } = await simulateGuests(1, { guests, measures, undo, scenario: CALM });
     expect(violation).toBeUndefined();
-    expect(Object.values(simulatedGuests.entries).some(({ out }) => out?.evidence)).toBe(true);
+    expect(compared.some(({ sums }) => (sums !== undefined) === measures)).toBe(true);
+    expect(compared.filter(({ isSame, second }) => isSame && second.invite)).toEqual([]);
   });
 
   test('honest guests confirm each other', async () => {

@@ -99,7 +99,9 @@ export async function listCards({
   const options = { ...childOptions(), timeout: PATIENCE_MS, killSignal: 'SIGKILL' } as const;
   try {
     const { stdout } = await promisify(execFile)(process.execPath, program, options);
-    return JSON.parse(stdout) as CardList;
+    const { cards, error } = JSON.parse(stdout) as CardList;
+    // After an error, the descriptions are incomplete.
+    return { cards: error === '' ? cards : [], error };
   } catch {
     return { cards: [], error: 'its driver has crashed or stopped answering' };
   }
