@@ -103,7 +103,7 @@ export function pagedSumsBytes(
   return isLarge && addsInPlace(model, windows, memory) ? largest : 0;
 }
 
-/** What files are compared with: the source's output matrix, and its input for the tokens that count. */
+/** The most that files are compared with: a copy of the source's output matrix, and its input for the tokens that count. */
 export function referenceBytes({ passes, scoring, scoreChunks }: RunSpec): number {
   const score = scoreChunks === undefined ? undefined : passes.score;
   const pass = score ?? passes.search;

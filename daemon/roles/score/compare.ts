@@ -173,7 +173,7 @@ function variantOf(
   };
   const locate = async (piece: LayerPiece): Promise<WeightPiece[]> => {
     const { file, rows } = piece;
-    if (file.startsWith(OF_SOURCE)) return [{ path: reference.pathOf(piece), offset: 0, rows }];
+    if (file.startsWith(OF_SOURCE)) return [reference.locate(piece)];
     if (scored.locate !== undefined) return await scored.locate(piece);
     const mapped = mapPiece(own, piece);
     if (mapped !== undefined) return [mapped];

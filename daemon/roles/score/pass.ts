@@ -70,6 +70,8 @@ export interface Scoring {
   readonly context: Omit<MeasureContext, 'resumes'> & SweepContext;
   /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
+  /** Whether even a local source's output matrix is copied, for a caller that would not notice a change of it. */
+  readonly copiesHead?: true;
 }
 
 export async function prepareScored(

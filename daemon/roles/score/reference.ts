@@ -1,7 +1,7 @@
 /**
  * Keeps everything that the files' passes need from the source, which may be closed or deleted meanwhile.
  *
- *   the source's pass ──▶ the input of its output matrix, as sums;  that matrix ──▶ a copy, piece by piece
+ *   the source's pass ──▶ the input of its output matrix, as sums;  that matrix ──▶ a copy, unless the source is local
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -11,10 +11,12 @@ import { type LayerPiece, weightSources } from '../../core/plan/layer-source.ts'
 import { ALL_LAYERS } from '../../core/run/windows.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
+import type { MappedPiece } from '../../ports/weight-piece.ts';
 import { assert } from '../../util/assert.ts';
 import { type Fetching, openFetching, openSums, type Prepared } from '../pass/prepare-measure.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
+import { mapPiece } from '../shared/mapped-weights.ts';
 import { copyRanges } from '../windows/copy-ranges.ts';
 import { runTask, runTasks, type WindowTask } from '../windows/sweep.ts';
 import {
@@ -39,15 +41,23 @@ export interface Reference {
   readonly stateOf: (chunk: number) => Promise<Float32Array>;
   /** Reads within one piece of the output matrix. */
   readonly read: Source['read'];
-  readonly pathOf: (piece: LayerPiece) => string;
+  readonly locate: (piece: LayerPiece) => MappedPiece;
   readonly drop: () => Promise<void>;
 }
 
+/** A local source stays open, and its files stay where they are. */
+function needsNoCopy({ path, remote, merged }: Source, { copiesHead }: Scoring): boolean {
+  return path !== undefined && remote === undefined && merged === undefined && !copiesHead;
+}
+
 /** The folder for the pieces of the source's output matrix. */
-async function openCopy({ forward, tensors, fileDigests, id }: Prepared, { ports }: Scoring) {
-  const pieces = weightSources(forward.head.weights, tensors, fileDigests).flatMap(
-    (each) => each.pieces,
-  );
+async function openCopy(source: Source, prepared: Prepared, scoring: Scoring) {
+  const { ports } = scoring;
+  const { forward, tensors, fileDigests, id } = prepared;
+  const weights = needsNoCopy(source, scoring)
+    ? []
+    : weightSources(forward.head.weights, tensors, fileDigests);
+  const pieces = weights.flatMap((each) => each.pieces);
   const nameOf = (piece: LayerPiece): string => fragmentKey(ports.sha256, piece);
   const folder = runId(ports.sha256, ['output matrix', id]);
   const copy = await ports.measurements.open(folder);
@@ -62,7 +72,7 @@ export async function referenceTasks(
   prepared: Prepared,
   scoring: Scoring,
 ): Promise<WindowTask[]> {
-  const { missing, nameOf, copy } = await openCopy(prepared, scoring);
+  const { missing, nameOf, copy } = await openCopy(of.source, prepared, scoring);
   const keep = (piece: LayerPiece, bytes: Uint8Array) => copy.write(nameOf(piece), bytes);
   return [
     await createScoringTask(await openSourcePass(of, prepared, scoring), scoring),
@@ -77,7 +87,7 @@ async function storeReference(
   scoring: Scoring,
 ): Promise<void> {
   const [{ source }, { calibration, ports, context, steps }] = [of, scoring];
-  const { pieces, missing, nameOf, copy } = await openCopy(prepared, scoring);
+  const { pieces, missing, nameOf, copy } = await openCopy(source, prepared, scoring);
   const pass = await openSourcePass(of, prepared, scoring);
   if (missing.length === 0 && isListed({ ...pass, calibration }))
     return steps.addEarlier(calibration.chunks.length * prepared.model.layers.length);
@@ -118,18 +128,41 @@ export async function openReference(
   scoring: Scoring,
 ): Promise<Reference> {
   const { ports, context } = scoring;
-  await of.use(async (source) => {
+  const head = await of.use(async (source) => {
     const { all, sharesSweeps } = context.windows;
     const tasks = sharesSweeps ? await referenceTasks({ ...of, source }, prepared, scoring) : [];
     const hasWork = tasks.some((task) => all.some((window) => task.needs(window)));
     if (sharesSweeps) await runTasks(context, tasks);
     if (!hasWork) await storeReference({ ...of, source }, prepared, scoring);
+    return await openHead(source, prepared, scoring);
   }, true);
-  const { pieces, nameOf, folder, copy } = await openCopy(prepared, scoring);
   const store = await openSums(prepared, ports);
+  return { ...head, stateOf: listsOf({ store, model: prepared.model }) };
+}
+
+async function openHead(
+  source: Source,
+  prepared: Prepared,
+  scoring: Scoring,
+): Promise<Omit<Reference, 'stateOf'>> {
+  const { ports } = scoring;
+  const { pieces, nameOf, folder, copy } = await openCopy(source, prepared, scoring);
+  const drop = (): Promise<void> => copy.drop();
+  if (needsNoCopy(source, scoring)) {
+    const inSource = (file: string): string => file.slice(OF_SOURCE.length);
+    const locate = (piece: LayerPiece): MappedPiece => {
+      const mapped = mapPiece(source, { ...piece, file: inSource(piece.file) });
+      assert(mapped !== undefined, 'a local source has paths');
+      return mapped;
+    };
+    return { locate, read: (file, ...part) => source.read(inSource(file), ...part), drop };
+  }
   return {
-    stateOf: listsOf({ store, model: prepared.model }),
-    pathOf: (piece) => ports.measurements.path(folder, nameOf(piece)),
+    locate: (piece) => ({
+      path: ports.measurements.path(folder, nameOf(piece)),
+      offset: 0,
+      rows: piece.rows,
+    }),
     read: async (file, at, into) => {
       const piece = pieces.find(({ file: own, offset, bytes }) => {
         return `${OF_SOURCE}${own}` === file && offset <= at && at + into.length <= offset + bytes;
@@ -141,6 +174,6 @@ export async function openReference(
       });
       await stored.read(at - piece.offset, into).finally(() => stored.close());
     },
-    drop: () => copy.drop(),
+    drop,
   };
 }

@@ -153,7 +153,7 @@ async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<
   );
   const { name, use } = run.source;
   const scored = { ...source.info, name, use, keepSource: request.keepSource === true };
-  const reference = await openReference(scored, source.pass, scoring);
+  const reference = await openReference(scored, source.pass, { ...scoring, copiesHead: true });
   homes.close(true);
   const checkpoints = await ports.measurements.open(id);
   return await withFile(async (open) => {

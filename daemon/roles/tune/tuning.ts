@@ -91,7 +91,7 @@ export class Tuning {
   #locate(piece: LayerPiece): WeightPiece {
     const { file, reference } = this.parts;
     const { offset, rows } = piece;
-    if (piece.file.startsWith(OF_SOURCE)) return { path: reference.pathOf(piece), offset: 0, rows };
+    if (piece.file.startsWith(OF_SOURCE)) return reference.locate(piece);
     assert(file.path !== undefined, 'the file is on this machine');
     return { path: file.path(piece.file), offset, rows };
   }
