@@ -75,7 +75,7 @@ test('the errors of choose, quantize and import have a remedy for the page', asy
   const kinds = await listKinds([
     'cli/import',
     ...within('core', 'calibration checkpoint estimate importance lora mix models plan recipe'),
-    ...within('roles', 'inputs lora measure outputs proof queue runs shared windows'),
+    ...within('roles', 'inputs lora outputs pass proof queue runs shared stage windows'),
     ...within('adapters', 'hub native text'),
   ]);
   const without = kinds.filter(({ remedies }) => remedies.every(({ kind }) => kind === 'terminal'));
