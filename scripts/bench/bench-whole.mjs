@@ -9,8 +9,10 @@
 import { execFileSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { cpus, loadavg } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { comparePadded } from '../../cluster-tests/oracle/compare-gguf.ts';
+import { readGguf } from '../../cluster-tests/oracle/gguf-file.ts';
 import { setup } from '../setup.mjs';
 import { eventsOf, hasLlama, quantizeInLlama, runQuantd, scratchIn } from './bench-programs.mjs';
 import { makeGguf } from './bench-source.mjs';
@@ -42,13 +44,13 @@ function setCache(cache) {
   execFileSync('dd', [`if=${source.path}`, 'status=none', ...how]);
 }
 
-/** One run of quantd; the outputs are removed. A new data directory knows no digest. */
+/** One run of quantd, in place of the outputs of the last. A new data directory knows no digest. */
 async function timeQuantd(types, cache, out, data) {
   const args = ['quantize', source.path, '--type', types.join(), '--out', out, '--name', 'bench'];
   const alike = ['--imatrix', source.imatrix.path, '--compat', 'llama-quantize'];
+  rmSync(out, { recursive: true, force: true });
   setCache(cache);
   const ran = await runQuantd([...args, ...alike, '--solo', '--threads', threads], data);
-  rmSync(out, { recursive: true });
   const events = eventsOf(ran);
   const digests = events.filter((event) => event.type === 'output').map(({ sha256 }) => sha256);
   return { ...ran, done: events.at(-1), digests };
@@ -58,7 +60,7 @@ async function timeQuantd(types, cache, out, data) {
 async function timeLlama(cache, output) {
   const { path, weights, datasets, chunks } = source.imatrix;
   const overrides = [
-    { key: 'quantize.imatrix.file', type: 'str', value: path },
+    { key: 'quantize.imatrix.file', type: 'str', value: basename(path) },
     { key: 'quantize.imatrix.dataset', type: 'str', value: datasets[0] },
     { key: 'quantize.imatrix.entries_count', type: 'int', value: weights.length },
     { key: 'quantize.imatrix.chunks_count', type: 'int', value: chunks },
@@ -66,10 +68,14 @@ async function timeLlama(cache, output) {
   const options = { importance: weights, overrides };
   setCache(cache);
   const request = { input: source.path, output, ftype: FTYPES[type], options };
-  const ran = await quantizeInLlama(request, Number(threads));
-  const [digest] = String(execFileSync('sha256sum', [output])).split(' ');
-  rmSync(output);
-  return { ...ran, digests: [digest] };
+  return await quantizeInLlama(request, Number(threads));
+}
+
+/** The library is older than the tool whose header --compat writes, so their shapes are padded differently. */
+async function checkLlama(ours, theirs) {
+  const differences = comparePadded({ ours: await readGguf(ours), theirs: await readGguf(theirs) });
+  rmSync(theirs);
+  if (differences.length > 0) throw new Error(`llama.cpp differs: ${differences.join('; ')}`);
 }
 
 function checkBytes(runs, types) {
@@ -84,9 +90,12 @@ async function compare(place, cache) {
   for (let turn = 0; turn < Number(turns); turn++) {
     const data = scratchIn();
     for (const runs of [first, again]) runs.push(await timeQuantd([type], cache, out, data));
-    if (hasLlama()) llama.push(await timeLlama(cache, out));
+    if (!hasLlama()) continue;
+    const theirs = join(out, 'llama.gguf');
+    llama.push(await timeLlama(cache, theirs));
+    await checkLlama(join(out, `bench-${type}.gguf`), theirs);
   }
-  checkBytes([...first, ...again, ...llama], 1);
+  checkBytes([...first, ...again], 1);
   for (const runs of [first, again, llama]) runs.sort((a, b) => a.seconds - b.seconds);
   const row = ([{ seconds, cpu } = {}]) => ({ seconds, cpu, ratio: llama[0]?.seconds / seconds });
   table({ first: row(first), again: row(again), 'llama.cpp': row(llama) });
