@@ -16,8 +16,8 @@ void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
 // The name under which the hash of HashFarValues is stored, beside those of the formats.
 inline constexpr char kFarValues[] = "far values";
 
-// SHA-256 of the affine formats' blocks for outliers with zero importance. Journals and lockfiles
-// do not record it, so whoever changes these blocks must also give HashKernel such a sample.
+// SHA-256 of the affine formats' blocks for outliers with zero importance. Folding it into the hashes
+// of the types would change the digests in stored journals and lockfiles.
 void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 inline constexpr char kRefined[] = "refined";

@@ -9,6 +9,7 @@ import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { cutRowGroups, ROW_GROUP_BYTES_MAX, tensorRows } from '../models/row-groups.ts';
 import { type Plan, planning, planRun, type TaskOrder } from './plan.ts';
+import { FAR_VALUES } from './used-kernels.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
@@ -206,6 +207,23 @@ test('a unit id depends on its inputs and its parameters, and on nothing else', 
   // Only the generated tensor does not depend on the file.
   expect(other.filter((id) => alone.includes(id))).toEqual([alone[0]]);
   expect(alone[0]).toMatch(/^[0-9a-f]{64}$/);
+});
+
+test('an output records the self-test of far values only if its blocks may have any', () => {
+  const listKernels = (least: number) => {
+    const weights = new Float32Array(3 * 256).fill(1);
+    weights[700] = least;
+    const digests = [0, 1, 2].map((slice) => sha256(new Uint8Array([slice])));
+    const importance = new Map([['blk.0.ffn_up_exps.weight', { weights, digests }]]);
+    const selfTests = {
+      types: { Q4_K: '01'.repeat(32), Q6_K: '02'.repeat(32), [FAR_VALUES]: 'ab'.repeat(32) },
+    };
+    const { outputs } = planOf(['Q4_K', 'Q6_K'], 'aa', { importance, selfTests });
+    return outputs.map(({ arithmetic }) => arithmetic);
+  };
+  const [usual, faint] = [listKernels(0.01), listKernels(0)];
+  expect(faint[0]).not.toBe(usual[0]);
+  expect(faint[1]).toBe(usual[1]);
 });
 
 test('the down projection of an expert with massive activations stays unrefined', () => {

@@ -51,7 +51,7 @@ import {
 } from './extent-list.ts';
 import { factorFields, quantizeUnit, sourceFields } from './quantize-unit.ts';
 import { byPlace, bySource } from './task-order.ts';
-import { blocksArithmetic } from './used-kernels.ts';
+import { affineTypes, blocksArithmetic, FAR_VALUES, hasFaintColumns } from './used-kernels.ts';
 
 /** One output's choice of types for the model's tensors. */
 export interface OutputRequest {
@@ -234,6 +234,8 @@ function rangeBytes({ ranges }: RowGroup): number {
 interface DraftTask extends Task {
   /** The outputs that take its extents, and what each takes. */
   readonly taken: ReadonlyMap<OutputRequest, Blocks>;
+  /** Whether some of its columns have next to no importance. */
+  readonly isFaint: boolean;
   readonly extents: TaskExtents<Omit<Extent, 'placements'> & { placements: readonly Placement[] }>;
 }
 
@@ -276,6 +278,7 @@ function drafting(
   const moments = refines && digest ? { digest, span } : undefined;
   const means = refines && meansSlice ? toDigested(meansSlice) : undefined;
   const headGram = moments && heads;
+  const isFaint = Boolean(importance && measured && hasFaintColumns(measured));
   return (group) => {
     const inputs = !request.sketch && [
       ...inputFields(tensor, group, request),
@@ -317,6 +320,7 @@ function drafting(
       importance,
       moments,
       taken,
+      isFaint,
       ...(factors && { factors }),
       ...(means && { means }),
       ...(headGram && { headGram }),
@@ -444,10 +448,13 @@ function placeExtents(
 /** `PlannedOutput.arithmetic` for the outputs of these tasks. */
 function arithmeticFor(tasks: readonly DraftTask[], { sha256, selfTests }: PlanRequest) {
   const read = new Set(tasks.map(({ tensor }) => sourceType(tensor)));
+  const faint = new Set(tasks.flatMap(({ tensor, isFaint }) => (isFaint ? tensor.name : [])));
   return ({ types, isRefined, keepsGrid }: OutputRequest): string | undefined => {
+    const hasFarValues = [...faint].some((name) => affineTypes.has(types.get(name) ?? ''));
     return blocksArithmetic(sha256, selfTests?.types ?? {}, [
       ...types.values(),
       ...read,
+      ...(hasFarValues ? [FAR_VALUES] : []),
       ...(isRefined ? [REFINED] : []),
       ...(keepsGrid ? [SCALED] : []),
     ]);

@@ -8,24 +8,35 @@ import { readSelfTests } from '../../../kernels/self-tests.mjs';
 import { blockTypes } from '../gguf/block-types.ts';
 import { forwardOf } from '../models/families.ts';
 import { measuredModel } from '../models/forward/measured-model.ts';
-import { blocksArithmetic, digestOver, digestsOf, usedOperations } from './used-kernels.ts';
+import {
+  blocksArithmetic,
+  digestOver,
+  digestsOf,
+  FAR_VALUES,
+  hasFaintColumns,
+  usedOperations,
+} from './used-kernels.ts';
 
 const own = readSelfTests();
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
 test('every type that can be made has a digest of its own', () => {
   const makeable = Object.values(blockTypes).filter((type) => type.makeable);
-  const names = [...makeable.map(({ name }) => name), 'far values', 'refined', 'scaled'];
+  const names = [...makeable.map(({ name }) => name), FAR_VALUES, 'refined', 'scaled'];
   expect(Object.keys(own.types).sort()).toEqual(names.sort());
   const digests = [...Object.values(own.types), ...Object.values(own.operations)];
   expect(new Set(digests).size).toBe(digests.length);
 });
 
-test('blocks depend only on the self-tests of their own types', () => {
-  const identify = (changed: object): string =>
-    blocksArithmetic(sha256, { ...own.types, ...changed }, ['Q4_K', 'BF16']);
-  expect(identify({ Q6_K: 'other' })).toBe(identify({}));
-  expect(identify({ Q4_K: 'other' })).not.toBe(identify({}));
+test('blocks depend on the self-test of far values only if a column has almost no importance', () => {
+  const types = ['Q4_K', 'Q6_K', 'BF16'];
+  expect(blocksArithmetic(sha256, own.types, [...types, FAR_VALUES])).not.toBe(
+    blocksArithmetic(sha256, own.types, types),
+  );
+  const weights = (least: number): Float32Array => Float32Array.of(3, least, 1e3);
+  expect(hasFaintColumns(weights(1))).toBe(false);
+  for (const least of [0, 1e-8]) expect(hasFaintColumns(weights(least))).toBe(true);
+  expect(hasFaintColumns(new Float32Array(3))).toBe(false);
 });
 
 describe('the operations of a measurement', () => {

@@ -27,7 +27,30 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
   );
 }
 
-/** Identifies the kernels that make blocks of these types, since ids do not depend on them. */
+/** The self-test for outliers with negligible importance. */
+export const FAR_VALUES = 'far values';
+
+// The types that have them, with importance.
+export const affineTypes: ReadonlySet<string> = new Set(['Q4_1', 'Q5_1', 'Q2_K', 'Q4_K', 'Q5_K']);
+
+// They affect a block if their column weighs less than 2^-34 of another one; this threshold adds a margin.
+const FAINT = 2 ** -24;
+
+/** Whether blocks of an affine type with these weights of their columns can have far values. */
+export function hasFaintColumns(weights: Float32Array): boolean {
+  let [least, most] = [Number.POSITIVE_INFINITY, 0];
+  for (let at = 0; at < weights.length; at++) {
+    const weight = weights[at] ?? 0;
+    if (weight < least) least = weight;
+    if (weight > most) most = weight;
+  }
+  return least < most * FAINT;
+}
+
+/**
+ * Identifies the kernels that make blocks of these types, since ids do not depend on them.
+ * @param types and FAR_VALUES, if there can be any
+ */
 export function blocksArithmetic(sha256: Sha256, all: Digests, types: Iterable<string>): string {
   return digestOver(sha256, digestsOf(all, types)).toHex();
 }
