@@ -87,7 +87,10 @@ beforeAll(async () => {
   service = new Service({
     settings: parseSettings(args, process.env, { ...installed, selfTests: readSelfTests() }),
     ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
-    ...{ limits, log, gpuGuard, gpu: { cards: [], time: async () => undefined } },
+    limits,
+    log,
+    gpuGuard,
+    gpu: { cards: [], time: async () => undefined },
     records: await openRunRecords(at('data', 'runs')),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),

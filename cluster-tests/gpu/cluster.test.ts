@@ -1,5 +1,5 @@
 /**
- * Goal: all cards of a machine and of a cluster take work, users see them, and the bytes are those of one CPU.
+ * Goal: all cards of a machine and of a cluster take work, users see them, and the files match a run on one CPU.
  * Method: real daemons with emulated cards, which log their launches.
  *
  * @module-tag long
@@ -22,7 +22,7 @@ import {
 
 const TITLE = 'several cards';
 const PATIENT = { timeout: 120_000, interval: 20 };
-// The first launch after those of the self-test.
+// The first launch after the self-test.
 const IN_REFINING = 37;
 
 describe.skipIf(isWithoutEmulator(TITLE))(TITLE, async () => {

@@ -105,7 +105,7 @@ export interface QuantizeScenario extends Scenario {
 export interface MeasureScenario extends Scenario {
   readonly chunks: number;
   readonly replicas: number;
-  /** Of the score of `--best`. Default: 2. */
+  /** The number of chunks that `--best` scores. Default: 2. */
   readonly scoreChunks?: number;
   /** 0 leaves it to each machine. */
   readonly ubatchChunks: number;

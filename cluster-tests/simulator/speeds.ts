@@ -22,7 +22,7 @@ export interface Speeds {
 interface MachineSpeeds {
   readonly speed: number;
   readonly offered: number;
-  /** That of its graphics card, which runs its layers and refines. */
+  /** The speed of its graphics card, which runs its layers and refines. */
   readonly card?: number;
 }
 
@@ -87,8 +87,12 @@ export function computeMs(
 /** A card that is so many times as fast as this CPU. */
 export function cardOf(times: number, cpu: Omit<Cpu, 'threads'>): GraphicsCard {
   return {
-    ...{ index: 0, name: 'card', memoryBytes: 2 ** 33 },
-    ...{ runsLayers: false, refines: false, isOff: false },
+    index: 0,
+    name: 'card',
+    memoryBytes: 2 ** 33,
+    runsLayers: false,
+    refines: false,
+    isOff: false,
     multiplicationsPerSecond: times * cpu.multiplicationsPerSecond,
     refinedBytesPerSecond: (times * cpu.bytesPerSecond) / REFINED_BYTE_WORK,
   };

@@ -51,7 +51,7 @@ export interface TimedRelease {
 export interface TimedCluster {
   /** Relative to the first machine, which has the source. */
   readonly speeds: readonly number[];
-  /** Those of the first machines' graphics cards. */
+  /** The speeds of the first machines' graphics cards. */
   readonly cards?: readonly number[];
   readonly bytesPerSecond: number;
 }
@@ -181,7 +181,8 @@ class Run {
         peer: machine.peer,
         speed: layerSpeed(this.#devices(machine, offered), { cardShare: 1 }),
       },
-      ...{ spaceBytes: Number.MAX_SAFE_INTEGER, isLocal: at === 0 },
+      spaceBytes: Number.MAX_SAFE_INTEGER,
+      isLocal: at === 0,
       lan: at === 0 ? undefined : this.#link,
     }));
   }
@@ -343,8 +344,10 @@ class Run {
       const devices = this.#devices(machine, 1);
       return {
         ...countLeases(devices, at === 0),
-        ...{ peer: machine.peer, isLocal: at === 0 },
-        ...{ speed: devices.cpu.bytesPerSecond, refiningSpeed: refiningSpeed(devices) },
+        peer: machine.peer,
+        isLocal: at === 0,
+        speed: devices.cpu.bytesPerSecond,
+        refiningSpeed: refiningSpeed(devices),
         ...{ memoryBytes: 2 ** 32, diskBytes: 1e12, link: at === 0 ? undefined : this.#link },
       };
     });

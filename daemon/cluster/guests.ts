@@ -108,7 +108,7 @@ export class Guests {
       : this.standings.home.pauseOf(peer);
   }
 
-  /** Of a member or this machine; undefined if it has none. */
+  /** The cards of a member or of this machine; undefined if it has none. */
   cardsOf(peer: PeerId): MemberView['cards'] {
     const { membership, limits } = this.#parts;
     return peer === membership.self ? limits.gpu.cards : this.standings.home.cardsOf(peer);

@@ -44,7 +44,7 @@ export async function replaceFile(
 }
 
 const syncs = new KeyedMutex();
-/** By directory: the sync that has not started yet. */
+/** Each directory's pending sync, until it starts. */
 const nextSyncs = new Map<string, Promise<void>>();
 
 /** All files that are renamed while their directory is being synced share the next sync. */

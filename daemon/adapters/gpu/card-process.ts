@@ -16,7 +16,7 @@ import { construct, fromAddon, type KernelOptions, type Ticketed } from '../nati
 export interface CardInfo {
   readonly name: string;
   readonly busId: string;
-  /** As `nvidia-smi` counts. */
+  /** The card's index in `nvidia-smi`. */
   readonly index: number;
   readonly memoryBytes: number;
   readonly isSupported: boolean;
@@ -40,7 +40,7 @@ export interface NativeCard {
   run(forward: object, job: object): Ticketed<boolean>;
   refine(jobs: readonly QuantizeJob[]): Promise<boolean[]>;
   hash(name: string): Promise<string>;
-  /** In multiplications a second. */
+  /** Measures speeds in multiplications per second. */
   time(): Promise<Speeds>;
   cancel(ticket: number): void;
   lose(): void;

@@ -16,7 +16,7 @@ import { readLoad } from './read-load.ts';
 import { SpotChecks } from './spot-checks.ts';
 import { timeRefining } from './time-refining.ts';
 
-/** What the cards of a machine share. */
+/** The resources that all cards of a machine share. */
 export interface Host {
   readonly options: CardOptions;
   readonly cpu: Pick<Kernels, 'info' | 'quantize'>;
@@ -158,7 +158,7 @@ export class CardWorker {
     this.#speeds = {};
   }
 
-  /** No driver tells the load of each program on every system, so this reads that of all while ours waits. */
+  /** Not every system reports load by process, so this reads the total load while quantd leaves the card idle. */
   othersShare(): Promise<number> {
     return this.#turns.run(async () => {
       await sleep(SAMPLING_MS);

@@ -28,12 +28,12 @@ const LEASE_BATCH_MAX = 16;
 // The control link has to buffer them all.
 const REMOTE_LEASES_MAX = 160;
 
-/** For work that no card can do. */
+/** The devices for work that no card can do. */
 export const withoutCards = ({ cpu }: Devices): Devices => ({ cpu, cards: [] });
 
-/** What decides how much cards gain in a pass. */
+/** The properties of a pass that decide how much cards speed it up. */
 export interface PassKind {
-  /** Of its multiplications: those in layers whose operations a card has. Default: none. */
+  /** The share of its multiplications in layers that a card can run. Default: none. */
   readonly cardShare?: number | undefined;
   /** The size of the Gram matrices of all layers. Only one card at a time can add to one. Default: none. */
   readonly gramBytes?: number | undefined;

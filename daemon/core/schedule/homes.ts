@@ -317,7 +317,7 @@ export interface RunWork
   readonly searchTokens: number;
   /** For each layer, the share of the search's tokens that skip it. Default: none. */
   readonly searchSkips?: readonly number[] | undefined;
-  /** Those of the last stage, with its first pass. A window has only one stage, with all passes of the sweep. */
+  /** The tokens of the last stage, including its first pass. A window has only one stage, with all passes of the sweep. */
   readonly scoreTokens: number;
 }
 

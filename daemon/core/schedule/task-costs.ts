@@ -23,7 +23,7 @@ export interface PeerOffer {
   readonly leaseBatch?: number;
   /** Work per second of its CPU; with 0 it gets only tasks that read no source. */
   readonly speed: number;
-  /** That of its graphics cards, which then do all its refining. */
+  /** Work per second of its graphics cards, which then do all its refining. */
   readonly refiningSpeed?: number | undefined;
   /** Source bytes it has space for; a peer that reads SOURCE itself needs none. */
   readonly diskBytes: number;

@@ -11,7 +11,7 @@ export type Speeds = Pick<Hello, 'bytesPerSecond' | 'multiplicationsPerSecond'>;
 export interface SoloWork {
   /** In their order, without the download. */
   readonly stages: readonly { readonly stage: string; readonly seconds: number }[];
-  /** Of the CPU that takes these seconds. */
+  /** The speeds of the CPU that these times are for. */
   readonly speeds: Speeds;
   /** What graphics cards can do of it: a share of its layers, and one of its quantizing. Default: nothing. */
   readonly forCards?: { readonly cardShare: number; readonly refiningShare: number };

@@ -74,7 +74,7 @@ export class Homes {
   readonly #windows: Homes[] = [];
   #run = new RunState();
   #folder: WorkerFolder | undefined;
-  /** The work that the layers are placed for: that of the run, or of one window. Without any, each pass places them for itself. */
+  /** The work that the layers are placed for: the whole run, or one window. Without any, each pass places them for itself. */
   work: RunWork | undefined;
   /** The stages, and the machines and speeds that they were chosen for. */
   #placed: { readonly stages: readonly Stage[]; readonly among: string } | undefined;

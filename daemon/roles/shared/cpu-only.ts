@@ -1,4 +1,4 @@
-/** Keeps work away from the graphics cards, because its result has to vouch for that of another machine. */
+/** Keeps work away from the graphics cards, because it checks another machine's result. */
 
 import type { ForwardKernels, ForwardOptions, Kernels, PreparedLayer } from '../../ports/index.ts';
 import type { Offer } from './offers.ts';

@@ -30,7 +30,7 @@ export class LayerSums {
     return new LayerSums(model, index, (await io.pagedSums?.(index, bytes)) ?? borrowZeros(bytes));
   }
 
-  /** What the kernels add to. */
+  /** The buffer in which the kernels accumulate. */
   get target(): Pick<LayerJob, 'sums'> {
     return isListing(this.#model, this.#index) ? {} : { sums: this.#own };
   }

@@ -4,7 +4,7 @@ import type { Kernels } from '../../ports/index.ts';
 
 type Hashes = Pick<Kernels, 'sha256' | 'checksum'>;
 
-// Those of a few layers with many experts.
+// Enough for the Gram matrices of a few layers with many experts.
 const KNOWN_MAX = 4096;
 
 /** By digest, the oldest first. */
