@@ -123,8 +123,8 @@ export interface Kernels {
    * kernel, importance missing where the type requires it.
    */
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
-  /** Dequantizes blocks, and adds their squared errors in binary64, in the order of the elements. */
-  sumErrors(job: ErrorsJob): Promise<void>;
+  /** Dequantizes blocks, and adds their squared errors in binary64, in the order of the jobs and their elements. */
+  sumErrors(jobs: readonly ErrorsJob[]): Promise<void>;
   /** The checksum that `quantize` would give these blocks, if it gives any. */
   sumExtent?(blocks: Uint8Array): Promise<Uint8Array>;
   /** Adds binary32 values in place, on the threads that hash. */

@@ -7,6 +7,7 @@
 #include <napi.h>
 
 #include <string>
+#include <vector>
 
 #include "addon/layer-spec.h"
 #include "addon/promises.h"
@@ -19,45 +20,20 @@ class ErrorsTask : public Promised {
  public:
   ErrorsTask(Napi::Env env, const Kernels& kernels) : Promised(env), kernels_(kernels) {}
 
-  // Returns an empty string, or what is wrong with the job.
+  // Returns an empty string, or what is wrong with the list of jobs.
   std::string Read(const Napi::Value& argument) {
-    Fields fields(argument);
-    const size_t type = fields.Integer("type", UINT32_MAX);
-    columns_ = fields.Integer("columns", kWeightedColumnsMax);
-    rows_ = fields.Integer("rows", kWeightedColumnsMax);
-    if (!fields.fits || !FindFormat(type, format_) || kernels_.dequantize[format_] == nullptr ||
-        columns_ % kFormats[format_].block_elements != 0) {
-      return "the type or the shape is invalid";
+    if (!argument.IsArray()) return "jobs is no array";
+    const auto list = argument.As<Napi::Array>();
+    for (uint32_t i = 0; i < list.Length(); ++i) {
+      const std::string wrong = ReadJob(Fields(list.Get(i)), jobs_.emplace_back());
+      if (!wrong.empty()) return wrong;
     }
-    const Napi::Value scales = fields.Get("scales");
-    const bool fits = Take(fields.Get("blocks"), napi_uint8_array, rows_ * RowSize(), blocks_) &&
-                      Take(fields.Get("sums"), napi_uint8_array, sizeof(Sums), sums_) &&
-                      Take(fields.Get("source"), napi_float32_array, rows_ * columns_, source_) &&
-                      Take(fields.Get("whole"), napi_float32_array, columns_, whole_) &&
-                      Take(fields.Get("clipped"), napi_float32_array, columns_, clipped_) &&
-                      (scales.IsUndefined() || Take(scales, napi_float32_array, columns_, scales_));
-    return fits ? "" : "an array does not fit";
+    return "";
   }
 
+  // In order, since several jobs may add to the same sums.
   void Run(Worker&) override {
-    std::vector<float> rounded(columns_);
-    Sums sums;
-    memcpy(&sums, sums_, sizeof sums);
-    for (size_t row = 0; row < rows_; ++row) {
-      kernels_.dequantize[format_](blocks_ + row * RowSize(), columns_, rounded.data());
-      for (size_t column = 0; column < columns_; ++column) {
-        const float unscaled = scales_ ? rounded[column] / scales_[column] : rounded[column];
-        const double value = source_[row * columns_ + column];
-        const double error = static_cast<double>(unscaled) - value;
-        const double whole = whole_[column];
-        const double clipped = clipped_[column];
-        sums.errors += whole * error * error;
-        sums.squares += whole * value * value;
-        sums.clipped_errors += clipped * error * error;
-        sums.clipped_squares += clipped * value * value;
-      }
-    }
-    memcpy(sums_, &sums, sizeof sums);
+    for (const Job& job : jobs_) Add(job);
   }
 
   void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
@@ -67,8 +43,61 @@ class ErrorsTask : public Promised {
     double errors, squares, clipped_errors, clipped_squares;
   };
 
-  size_t RowSize() const {
-    return columns_ / kFormats[format_].block_elements * kFormats[format_].block_bytes;
+  struct Job {
+    uint32_t format = 0;
+    size_t rows = 0;
+    size_t columns = 0;
+    const uint8_t* blocks = nullptr;
+    const float* source = nullptr;
+    const float* whole = nullptr;
+    const float* clipped = nullptr;
+    const float* scales = nullptr;
+    uint8_t* sums = nullptr;
+
+    size_t RowSize() const {
+      return columns / kFormats[format].block_elements * kFormats[format].block_bytes;
+    }
+  };
+
+  std::string ReadJob(Fields fields, Job& job) {
+    const size_t type = fields.Integer("type", UINT32_MAX);
+    const size_t columns = job.columns = fields.Integer("columns", kWeightedColumnsMax);
+    const size_t rows = job.rows = fields.Integer("rows", kWeightedColumnsMax);
+    if (!fields.fits || !FindFormat(type, job.format) ||
+        kernels_.dequantize[job.format] == nullptr ||
+        columns % kFormats[job.format].block_elements != 0) {
+      return "the type or the shape is invalid";
+    }
+    const Napi::Value scales = fields.Get("scales");
+    const bool fits =
+        Take(fields.Get("blocks"), napi_uint8_array, rows * job.RowSize(), job.blocks) &&
+        Take(fields.Get("sums"), napi_uint8_array, sizeof(Sums), job.sums) &&
+        Take(fields.Get("source"), napi_float32_array, rows * columns, job.source) &&
+        Take(fields.Get("whole"), napi_float32_array, columns, job.whole) &&
+        Take(fields.Get("clipped"), napi_float32_array, columns, job.clipped) &&
+        (scales.IsUndefined() || Take(scales, napi_float32_array, columns, job.scales));
+    return fits ? "" : "an array does not fit";
+  }
+
+  void Add(const Job& job) const {
+    std::vector<float> rounded(job.columns);
+    Sums sums;
+    memcpy(&sums, job.sums, sizeof sums);
+    for (size_t row = 0; row < job.rows; ++row) {
+      kernels_.dequantize[job.format](job.blocks + row * job.RowSize(), job.columns, rounded.data());
+      for (size_t column = 0; column < job.columns; ++column) {
+        const float unscaled = job.scales ? rounded[column] / job.scales[column] : rounded[column];
+        const double value = job.source[row * job.columns + column];
+        const double error = static_cast<double>(unscaled) - value;
+        const double whole = job.whole[column];
+        const double clipped = job.clipped[column];
+        sums.errors += whole * error * error;
+        sums.squares += whole * value * value;
+        sums.clipped_errors += clipped * error * error;
+        sums.clipped_squares += clipped * value * value;
+      }
+    }
+    memcpy(job.sums, &sums, sizeof sums);
   }
 
   template <typename Element>
@@ -81,15 +110,7 @@ class ErrorsTask : public Promised {
   }
 
   const Kernels& kernels_;
-  uint32_t format_ = 0;
-  size_t rows_ = 0;
-  size_t columns_ = 0;
-  const uint8_t* blocks_ = nullptr;
-  const float* source_ = nullptr;
-  const float* whole_ = nullptr;
-  const float* clipped_ = nullptr;
-  const float* scales_ = nullptr;
-  uint8_t* sums_ = nullptr;
+  std::vector<Job> jobs_;
 };
 
 }  // namespace

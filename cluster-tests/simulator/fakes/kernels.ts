@@ -88,10 +88,12 @@ export function fakeKernels(
       ),
     sha256: (bytes) => process.later(digestMs(bytes), 'sha256', () => sha256(bytes)),
     ...sumsKernels,
-    sumErrors: async (job) => {
-      const type = blockTypeById(job.type) ?? 'F32';
-      const rounded = fakeBlocks(job.blocks, type, job.columns, 'F32', undefined, salt);
-      sumErrors(job, new Float32Array(rounded.slice().buffer));
+    sumErrors: async (jobs) => {
+      for (const job of jobs) {
+        const type = blockTypeById(job.type) ?? 'F32';
+        const rounded = fakeBlocks(job.blocks, type, job.columns, 'F32', undefined, salt);
+        sumErrors(job, new Float32Array(rounded.slice().buffer));
+      }
     },
     finishGram: async (job) => finishGram(job),
     sha256File: () => Promise.reject(new Error('the simulated disk digests its own files')),

@@ -106,7 +106,7 @@ export function loadKernels(options: KernelOptions): Addon {
     quantize: async (job) => native.quantize(job),
     merge: async (job) => native.merge(job),
     finishGram: (job) => hasher.finishGram(job),
-    sumErrors: (job) => native.sumErrors(job),
+    sumErrors: (jobs) => native.sumErrors(jobs),
     sumExtent: (blocks) => hasher.sumExtent(blocks),
     packWeights: (block) => hasher.packWeights(block),
     unpackWeights: (block, packedBytes) => hasher.unpackWeights({ block, packedBytes }),

@@ -98,11 +98,11 @@ test.each(['Q4_0', 'IQ4_XS', 'Q6_K'] as const)(
       clipped: draw(columns, Math.PI),
     };
     for (const scales of [undefined, draw(columns, Math.LN2)]) {
-      await kernels.sumErrors({ ...job, scales, sums: found });
+      await kernels.sumErrors([{ ...job, scales, sums: found }]);
       sumErrors({ ...job, scales, sums: expected }, rounded);
       expect(found).toEqual(expected);
     }
-    await expect(kernels.sumErrors({ ...job, rows: 4, sums: found })).rejects.toThrow(
+    await expect(kernels.sumErrors([{ ...job, rows: 4, sums: found }])).rejects.toThrow(
       'does not fit',
     );
   },

@@ -25,6 +25,22 @@ interface Sampled extends Pick<FreeTensor, 'tensor' | 'importance' | 'types'> {
   readonly scaling?: TensorScaling | undefined;
 }
 
+type Sample = Omit<ErrorsJob, 'type' | 'blocks' | 'scales' | 'sums'>;
+
+interface Rounding {
+  readonly type: BlockTypeName;
+  readonly keepsGrid?: boolean;
+  readonly sums: ErrorSums;
+  /** Set if the type cannot hold the numbers. */
+  hasFailed?: true;
+}
+
+interface Channels {
+  readonly weights?: Float32Array | undefined;
+  /** Of the columns while they are rounded. */
+  readonly scales?: Digested | undefined;
+}
+
 /** @throws FaultError if the source cannot be read, or has a number that is not finite */
 export async function sampleErrors(
   { tensor, importance, types, scaling }: Sampled,
@@ -33,9 +49,11 @@ export async function sampleErrors(
 ): Promise<TensorErrors> {
   const { columns, rowsPerSlice } = tensorRows(tensor.shape);
   const producer = new TaskRunner(kernels);
-  const [probe, grid] = [new ErrorSums(), new ErrorSums()];
-  const sums = new Map(types.map((type) => [type, new ErrorSums()]));
-  const unable = new Set<BlockTypeName>();
+  const probe: Rounding = { type: PROBE_TYPE, sums: new ErrorSums() };
+  const grid: Rounding = { type: GRID_TYPE, keepsGrid: true, sums: new ErrorSums() };
+  const candidates = types.map((type): Rounding => ({ type, sums: new ErrorSums() }));
+  const weighted = candidates.filter(({ type }) => usesImportance(type));
+  const unweighted = candidates.filter(({ type }) => !usesImportance(type));
   // The runs of one matrix have the same importance, so one job rounds them all.
   const runs = new Map<number, Float32Array[]>();
   for (const group of sampleOf(tensor)) {
@@ -43,7 +61,7 @@ export async function sampleErrors(
     const numbers = await producer.numbers(tensor, group, source, signal);
     runs.set(slice, [...(runs.get(slice) ?? []), numbers.slice(0, RUN_ROWS * columns)]);
   }
-  for (const [slice, parts] of runs) {
+  const rounding = [...runs].flatMap(([slice, parts]) => {
     const rows = new Float32Array(
       joinBytes(parts.map(({ buffer }) => new Uint8Array(buffer))).buffer,
     );
@@ -56,51 +74,51 @@ export async function sampleErrors(
       columns,
       ...weighingOf(weights, columns),
     };
-    await Promise.all([
-      addErrors(probe, sample, { type: PROBE_TYPE }, kernels),
-      addErrors(grid, sample, { type: GRID_TYPE, keepsGrid: true }, kernels),
-      ...[...sums].map(async ([type, own]) => {
-        if (!(await addErrors(own, sample, { type, weights, scales }, kernels))) unable.add(type);
-      }),
-    ]);
-  }
-  const errors = [...sums].map(
-    ([type, { error }]) => [type, unable.has(type) ? Infinity : error] as const,
+    return [
+      round(sample, [probe, grid], {}, kernels),
+      round(sample, weighted, { weights, scales }, kernels),
+      round(sample, unweighted, { scales }, kernels),
+    ];
+  });
+  await kernels.sumErrors((await Promise.all(rounding)).flat());
+  const errors = candidates.map(
+    ({ type, sums, hasFailed }) => [type, hasFailed ? Infinity : sums.error] as const,
   );
-  return { probe: probe.error, types: new Map(errors), grid: grid.error };
+  return { probe: probe.sums.error, types: new Map(errors), grid: grid.sums.error };
 }
 
-interface Rounding {
-  readonly type: BlockTypeName;
-  readonly weights?: Float32Array;
-  /** Of the columns while they are rounded. */
-  readonly scales?: Digested;
-  readonly keepsGrid?: boolean;
-}
-
-/** @returns false if the type cannot hold the numbers */
-async function addErrors(
-  sums: ErrorSums,
-  sample: Omit<ErrorsJob, 'type' | 'blocks' | 'scales' | 'sums'>,
-  rounding: Rounding,
+/** Quantizes the sample to all these types in one job, which costs the host far less than a job for each. */
+async function round(
+  sample: Sample,
+  roundings: readonly Rounding[],
+  channels: Channels,
   kernels: Kernels,
-): Promise<boolean> {
+): Promise<ErrorsJob[]> {
+  if (roundings.length === 0) return [];
   const { source, rows, columns } = sample;
-  const { scales, keepsGrid } = rounding;
-  const type = blockTypes[rounding.type].id;
-  const importance = usesImportance(rounding.type) ? rounding.weights : undefined;
-  const blocks = new Uint8Array(rows * rowBytes(rounding.type, columns));
-  const { ok } = await kernels.quantize({
+  const { weights, scales } = channels;
+  const targets = roundings.map(({ type, keepsGrid, sums }) => {
+    const into = new Uint8Array(rows * rowBytes(type, columns));
+    return { type: blockTypes[type].id, keepsGrid, into, sums: sums.bytes };
+  });
+  const result = await kernels.quantize({
     source: new Uint8Array(source.buffer),
     element: 'F32',
     rows,
     columns,
-    importance,
+    importance: weights,
     ...(scales &&
-      scaledJob({ columns: scales }, { group: { rows, rowStart: 0 }, columns }, importance)),
-    targets: [{ type, keepsGrid, into: blocks }],
+      scaledJob({ columns: scales }, { group: { rows, rowStart: 0 }, columns }, weights)),
+    targets,
   });
-  if (ok)
-    await kernels.sumErrors({ ...sample, type, blocks, scales: scales?.values, sums: sums.bytes });
-  return ok;
+  if (result.ok) {
+    return targets.map(({ type, into: blocks, sums }) => {
+      return { ...sample, type, blocks, scales: scales?.values, sums };
+    });
+  }
+  // Without a target, the scaled numbers themselves are not finite.
+  const failed = roundings.filter((_, at) => at === (result.target ?? at));
+  for (const each of failed) each.hasFailed = true;
+  const others = roundings.filter((each) => !failed.includes(each));
+  return await round(sample, others, channels, kernels);
 }

@@ -52,7 +52,7 @@ import { beginPart } from './search-part.ts';
 // A run with a given imatrix searches on two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
 // More samples at a time would saturate the main thread, which the probes need between two layers.
-const THREADS_PER_SAMPLE = 16;
+const THREADS_PER_SAMPLE = 4;
 
 const NO_MEANS =
   'the imatrix lacks the means of the inputs (in_sum), so the blocks are not refined; a GGUF imatrix from llama.cpp 1.2 has them';
