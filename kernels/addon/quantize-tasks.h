@@ -264,7 +264,7 @@ class QuantizeTask : public JobsTask {
     const CpuStopwatch running;
     worker.urgent_seconds = 0;
     ElseUrgent between(worker);
-    reply_ = RunQuantize(kernels_, codes_, request_, worker.scratch, stop, &between);
+    reply_ = RunQuantize(kernels_, codes_, request_, worker.memory, stop, &between);
     const double seconds = running.Seconds() - worker.urgent_seconds;
     spent.hash = seconds * reply_.hash_share;
     spent.digest = spent.hash;

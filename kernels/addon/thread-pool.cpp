@@ -154,7 +154,13 @@ void Pool::Work(Role role) {
     if (leaves_more) for_computing_.notify_all();
     const FpEnvironment controlled;
     RunUpToTwo(task, second, worker);
+    if (IsIdle()) worker.memory.Free();
   }
+}
+
+bool Pool::IsIdle() {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  return waiting_.empty();
 }
 
 }  // namespace quantd

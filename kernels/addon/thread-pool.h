@@ -15,6 +15,8 @@
 #include <thread>
 #include <vector>
 
+#include "cpu/job-memory.h"
+
 namespace quantd {
 
 class Pool;
@@ -22,7 +24,7 @@ class Pool;
 // What a thread owns and lends to the task it runs.
 struct Worker {
   Pool* pool = nullptr;
-  std::vector<float> scratch;        // The floats of a span, once a job has needed them.
+  JobMemory memory;                  // Kept for as long as there are tasks.
   std::vector<uint8_t> read_buffer;  // Grows once, at the first file.
   double urgent_seconds = 0;         // CPU seconds of short tasks that ran within another.
   int urgent_passes = 0;             // How often one was left waiting for a second.
@@ -87,6 +89,7 @@ class Pool {
   void BeginReading();
   bool IsForReader(const Task& task) const;
   void Work(Role role);
+  bool IsIdle();
   // The first task for a thread of this role, and a second where two are run together; call with
   // the lock held. Null when there is none.
   Task* Next(Role role, Task*& second);

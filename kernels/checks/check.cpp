@@ -227,7 +227,7 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   const float* const weights = weighted ? importance.data() : nullptr;
   size_t count = 0;
   const DigestCodes codes = {*RunnableSha256(&count), *RunnableChecksums(&count)};
-  std::vector<float> scratch;
+  JobMemory memory;
   std::atomic<bool> stop{false};
   std::vector<std::vector<uint8_t>> blocks(kFormatCount);
   std::vector<uint8_t> source(values.size() * 4 + 1);
@@ -238,7 +238,7 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
     blocks[format].resize(BytesOf(format, values.size()));
     request.targets.push_back({format, blocks[format].data()});
   }
-  if (RunQuantize(kernels, codes, request, scratch, stop).outcome != Outcome::kDone) {
+  if (RunQuantize(kernels, codes, request, memory, stop).outcome != Outcome::kDone) {
     Fail("a good job fails", kernels.isa);
   }
   for (const Target& target : request.targets) {
@@ -251,7 +251,7 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   // Too large for a half, but its square fits a float: the row's other blocks stay valid.
   const float huge = 1e10f;
   memcpy(source.data() + 1 + (columns + 70) * 4, &huge, 4);
-  QuantizeReply reply = RunQuantize(kernels, codes, request, scratch, stop);
+  QuantizeReply reply = RunQuantize(kernels, codes, request, memory, stop);
   // F16 cannot hold the element itself; larger blocks that hold it begin earlier. A codebook may
   // have no entry for it.
   const Format& culprit = kFormats[request.targets[reply.target].format];
@@ -261,7 +261,7 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   }
   const uint32_t nan = 0x7FC00000;
   memcpy(source.data() + 1 + (2 * columns + 5) * 4, &nan, 4);
-  reply = RunQuantize(kernels, codes, request, scratch, stop);
+  reply = RunQuantize(kernels, codes, request, memory, stop);
   if (reply.outcome != Outcome::kSourceNotFinite || reply.row != 2 || reply.column != 5) {
     Fail("a NaN is not found", kernels.isa);
   }

@@ -191,8 +191,9 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
         rough != nullptr ? rough : FindQuantizer(kernels, format, importance != nullptr);
     uint8_t blocks[kRows * kWidth];
     make(values, kRows, kWidth, importance, blocks);
+    JobMemory memory;
     RefineRows(kernels, *FindForward(kernels.isa),
-               {format, kRows, kWidth, gram.data(), values, blocks}, [] { return true; });
+               {format, kRows, kWidth, gram.data(), values, blocks}, memory, [] { return true; });
     const Format& row = kFormats[format];
     Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   }
@@ -218,8 +219,10 @@ void HashScaled(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   };
   for (const uint32_t format : {kIQ2_XXS, kIQ2_XS, kIQ2_S, kQ4_0}) {
     FindQuantizer(kernels, format, true)(values, kRows, kWidth, factors, blocks);
+    JobMemory memory;
     RefineRows(kernels, *FindForward(kernels.isa),
-               {format, kRows, kWidth, gram.data(), values, blocks, factors}, [] { return true; });
+               {format, kRows, kWidth, gram.data(), values, blocks, factors}, memory,
+               [] { return true; });
     add(format);
   }
   // The first row gets grids of 1 to 7 steps.

@@ -142,18 +142,18 @@ void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
 
 // Refines the finished blocks of a target, a few rows at a time.
 void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
-            const std::function<bool()>& goes_on) {
+            JobMemory& memory, const std::function<bool()>& goes_on) {
   const Format& format = kFormats[target.format];
   const size_t row_bytes = request.columns / format.block_elements * format.block_bytes;
   const size_t most = RefinedRowsMax(request.columns);
-  std::vector<float> values(std::min(most, request.rows) * request.columns);
+  const JobMemory::Array<float> values(memory, std::min(most, request.rows) * request.columns);
   for (size_t first = 0; first < request.rows && goes_on(); first += most) {
     const size_t rows = std::min(most, request.rows - first);
-    ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
+    ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.At(0));
     RefineRows(kernels, *PickForward(kernels.isa),
-               {target.format, rows, request.columns, request.gram, values.data(),
+               {target.format, rows, request.columns, request.gram, values.At(0),
                 target.into + first * row_bytes, request.channel_factors, request.gram_span},
-               goes_on);
+               memory, goes_on);
   }
 }
 
@@ -171,12 +171,12 @@ bool MakeRows(const Kernels& kernels, const QuantizeRequest& request, const Targ
 
 // Replaces the finished blocks of queries or keys.
 void RefineByHeads(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
-                   const std::function<bool()>& goes_on) {
+                   JobMemory& memory, const std::function<bool()>& goes_on) {
   const ForwardKernels& forward = *PickForward(kernels.isa);
   const size_t columns = request.columns;
   const size_t row_bytes = FindMade(target, {0, 1, columns}).size;
-  std::vector<float> source(request.rows * columns);
-  ReadSpan(kernels, request, {0, request.rows, columns}, source.data());
+  const JobMemory::Array<float> source(memory, request.rows * columns);
+  ReadSpan(kernels, request, {0, request.rows, columns}, source.At(0));
   std::vector<size_t> places(request.rows);
   for (size_t r = 0; r < request.rows; ++r) places[r] = request.head_row + SourceRow(request, r);
   const auto round = [&](const std::vector<size_t>& rows, float* values) {
@@ -191,13 +191,13 @@ void RefineByHeads(const Kernels& kernels, const QuantizeRequest& request, const
     RefineRows(kernels, forward,
                {target.format, rows.size(), columns, request.gram, values, blocks.data(),
                 request.channel_factors, request.gram_span},
-               goes_on);
+               memory, goes_on);
     kernels.dequantize[target.format](blocks.data(), rows.size() * columns, values);
     for (size_t at = 0; at < rows.size(); ++at) {
       std::copy_n(&blocks[at * row_bytes], row_bytes, target.into + rows[at] * row_bytes);
     }
   };
-  RoundByHeads(forward, request.head_gram, places, columns, source.data(), round);
+  RoundByHeads(forward, request.head_gram, places, columns, source.At(0), round);
 }
 
 }  // namespace
@@ -213,7 +213,7 @@ size_t FindBadBlock(const Kernels& kernels, uint32_t index, const uint8_t* block
 }
 
 QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
-                          const QuantizeRequest& request, std::vector<float>& scratch,
+                          const QuantizeRequest& request, JobMemory& memory,
                           const std::atomic<bool>& stop, Between* between) {
   QuantizeReply reply;
   const size_t count = request.rows * request.columns;
@@ -249,15 +249,15 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
     if (!goes_on()) return fail(Outcome::kStopped, 0, 0);
     const Span span = NextSpan(request, start);
     const size_t size = span.rows * span.columns;
-    if (scratch.size() < size) scratch.resize(size);
-    ReadSpan(kernels, request, span, scratch.data());
+    const JobMemory::Array<float> values(memory, size);
+    ReadSpan(kernels, request, span, values.At(0));
     const size_t bad =
-        kernels.find_non_finite[kF32](reinterpret_cast<const uint8_t*>(scratch.data()), size);
+        kernels.find_non_finite[kF32](reinterpret_cast<const uint8_t*>(values.At(0)), size);
     if (bad < size) return fail(Outcome::kSourceNotFinite, start + bad, 0);
     // A non-finite input is the more useful error, so the rest is scanned even when nothing is
     // quantized.
     if (!failed) {
-      failed = !MakeSpan(kernels, request, span, scratch.data(), failure);
+      failed = !MakeSpan(kernels, request, span, values.At(0), failure);
     }
     if (!failed && request.gram == nullptr) digest(span);
     start += size;
@@ -267,9 +267,9 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
     for (const Target& target : request.targets) {
       if (!target.is_refined) continue;
       if (request.head_gram.squares != nullptr) {
-        RefineByHeads(kernels, request, target, goes_on);
+        RefineByHeads(kernels, request, target, memory, goes_on);
       } else {
-        Refine(kernels, request, target, goes_on);
+        Refine(kernels, request, target, memory, goes_on);
       }
     }
     if (!goes_on()) return fail(Outcome::kStopped, 0, 0);

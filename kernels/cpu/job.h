@@ -69,9 +69,9 @@ struct QuantizeReply {
 // `count` when there is none.
 size_t FindBadBlock(const Kernels& kernels, uint32_t format, const uint8_t* blocks, size_t count);
 
-// scratch grows to the floats of one span. Checks `stop` between spans.
+// Checks `stop` between spans.
 QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
-                          const QuantizeRequest& request, std::vector<float>& scratch,
+                          const QuantizeRequest& request, JobMemory& memory,
                           const std::atomic<bool>& stop, Between* between = nullptr);
 
 }  // namespace quantd

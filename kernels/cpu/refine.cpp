@@ -1,7 +1,6 @@
 #include "cpu/refine.h"
 
 #include <algorithm>
-#include <memory>
 #include <vector>
 
 #include "blocks/scaled-gram.h"
@@ -16,20 +15,6 @@ static_assert(kStripRows == kIntegerRows);
 
 constexpr size_t RoundUp(size_t count, size_t step) { return (count + step - 1) / step * step; }
 
-// Memory that is aligned to a cache line. It is not cleared, since it is written before it is read.
-template <typename Element>
-class Buffer {
- public:
-  explicit Buffer(size_t count) : lines_(new Line[RoundUp(count * sizeof(Element), sizeof(Line)) / sizeof(Line)]) {}
-  Element* At(size_t index) const { return reinterpret_cast<Element*>(lines_.get()) + index; }
-
- private:
-  struct alignas(64) Line {
-    uint8_t bytes[64];
-  };
-  const std::unique_ptr<Line[]> lines_;
-};
-
 // Refines the columns that have one Gram matrix. Columns count from the start of that span.
 //
 // In the matmul, the Gram matrix's lines are the tokens and the errors are the weights. So rows stay in
@@ -37,7 +22,7 @@ class Buffer {
 class SpanRefiner {
  public:
   SpanRefiner(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
-              Columns span, const uint8_t* gram)
+              Columns span, const uint8_t* gram, JobMemory& memory)
       : kernels_(kernels),
         matmul_(forward.MatmulFor(WeightType::kF32, Precision::kI8)),
         strips_(forward.integers->i8.strips),
@@ -46,12 +31,12 @@ class SpanRefiner {
         runs_(CountRuns(span.size())),
         scaled_(gram, span.size(), given.factors == nullptr ? nullptr : given.factors + span.begin),
         pulls_(scaled_.Pulls(given.format)),
-        square_(kRun * kRefinedStride),
-        lines_(matmul_.panel_tokens * span.size()),
-        packed_(matmul_.packed_bytes(kRun, span.size())),
-        strip_(RoundUp(kRun, matmul_.panel_tokens) * kStripRows),
-        errors_(RoundUp(given.rows, kStripRows) / kStripRows * runs_ * strips_.block_bytes),
-        kept_(runs_ * RoundUp(given.rows, kLanesMax) * kKeptWords) {}
+        square_(memory, kRun * kRefinedStride),
+        lines_(memory, matmul_.panel_tokens * span.size()),
+        packed_(memory, matmul_.packed_bytes(kRun, span.size())),
+        strip_(memory, RoundUp(kRun, matmul_.panel_tokens) * kStripRows),
+        errors_(memory, RoundUp(given.rows, kStripRows) / kStripRows * runs_ * strips_.block_bytes),
+        kept_(memory, runs_ * RoundUp(given.rows, kLanesMax) * kKeptWords) {}
 
   void Refine(const std::function<bool()>& goes_on) {
     for (int pass = 0; pass < CountPasses(given_.format); ++pass) {
@@ -126,22 +111,23 @@ class SpanRefiner {
   const size_t runs_;
   const ScaledGram scaled_;
   const std::vector<float> pulls_;
-  Buffer<float> square_;
-  Buffer<float> lines_;
-  Buffer<uint8_t> packed_;
-  Buffer<float> strip_;
-  Buffer<uint8_t> errors_;  // (strips, runs)
-  Buffer<int32_t> kept_;    // (runs, rows, kKeptWords)
+  JobMemory::Array<float> square_;
+  JobMemory::Array<float> lines_;
+  JobMemory::Array<uint8_t> packed_;
+  JobMemory::Array<float> strip_;
+  JobMemory::Array<uint8_t> errors_;  // (strips, runs)
+  JobMemory::Array<int32_t> kept_;    // (runs, rows, kKeptWords)
 };
 
 }  // namespace
 
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
-                const std::function<bool()>& goes_on) {
+                JobMemory& memory, const std::function<bool()>& goes_on) {
   const size_t width = given.span;
   for (size_t first = 0; first < given.columns && goes_on(); first += width) {
     const Columns span = {first, std::min(first + width, given.columns)};
-    SpanRefiner(kernels, forward, given, span, given.gram + 2 * first * width).Refine(goes_on);
+    const uint8_t* const gram = given.gram + 2 * first * width;
+    SpanRefiner(kernels, forward, given, span, gram, memory).Refine(goes_on);
   }
 }
 

@@ -9,6 +9,7 @@
 
 #include <functional>
 
+#include "cpu/job-memory.h"
 #include "math/forward/forward.h"
 #include "math/kernels.h"
 #include "math/refine/refining.h"
@@ -34,7 +35,7 @@ struct RefinedRows {
 
 // `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& rows,
-                const std::function<bool()>& goes_on);
+                JobMemory& memory, const std::function<bool()>& goes_on);
 
 }  // namespace quantd
 
