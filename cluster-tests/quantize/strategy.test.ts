@@ -51,6 +51,8 @@ interface Home {
   readonly workerDisks?: readonly number[];
   readonly threads?: number;
   readonly hasCard?: true;
+  /** What is left while it calibrates and refines. Default: nothing. */
+  readonly spareMemory?: number;
   readonly options?: { readonly stream?: true; readonly keepSource?: true };
   readonly begun?: BegunWindows;
 }
@@ -143,7 +145,7 @@ function describeHome(home: Home): RunConditions {
       threads,
       computes: threads > 0,
       hasCard: home.hasCard === true,
-      holdsTwoWindows: true,
+      spareMemoryBytes: (home.spareMemory ?? 0) * GIB,
       isCluster,
       prefersOneWindow: false,
       members,
@@ -272,4 +274,16 @@ test.each<[string, Home, WindowOverlap]>([
   ['disks that would have to download more', { ...best, disk: 30, workerDisks: [15, 15] }, 'none'],
 ])('the overlap of windows on %s', (_, home, overlap) => {
   expect(chooseStrategy(describeHome(home)).overlaps.windows).toBe(overlap);
+});
+
+test.each<[string, Partial<Home>, boolean]>([
+  ['one machine with memory to spare', { spareMemory: 20 }, true],
+  ['one machine with little memory to spare', { spareMemory: 2 }, false],
+  ['a cluster', { spareMemory: 20, workerDisks: [500, 500] }, false],
+  ['a stream', { spareMemory: 20, from: 'hub', options: { stream: true } }, false],
+])('where the results of a window are kept on %s', (_, home, isHeld) => {
+  const { heldBytes } = chooseStrategy(
+    describeHome({ ...best, from: 'disk', memory: 32, ...home }),
+  );
+  expect(heldBytes !== undefined).toBe(isHeld);
 });

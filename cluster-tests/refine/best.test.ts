@@ -22,7 +22,7 @@ import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { measuredPast, startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
-import { isLeftToSoak, sampleEvery, soakTest } from '../support/soak.ts';
+import { isLeftToSoak, soakTest } from '../support/soak.ts';
 
 // Its rows take K types.
 const SOURCE = 'fixtures/tiny-gemma4-k';
@@ -167,30 +167,30 @@ test('the saved recipe rebuilds the same file, and reuses kept Gram matrices', a
   expect(eventsOf(events, 'progress').map(({ stage }) => stage)).not.toContain('measure');
 });
 
-test.each(
-  sampleEvery(
-    [
-      { before: 16, after: 1 },
-      { before: 3, after: 64 },
-    ],
-    2,
-  ),
-)('a run that is killed on $before threads resumes on $after', async ({ before, after }) => {
-  const [out, data] = [`killed-${before}`, `killed-data-${before}`];
-  const command = (threads: number): string[] =>
-    args('quantize', out, ...BEST, '--score-chunks', '8', '--threads', String(threads));
-  const running = startRun(command(before), at(data));
-  await running.until(measuredPast(0.5));
-  const { pid } = await new Client(at(data, 'api.sock')).status();
-  process.kill(pid, 'SIGKILL');
-  await expect(running.done).rejects.toThrow();
-  const events = await run(command(after), data);
-  expect(digestsOf(at(out))).toEqual(digestsOf(at('alone')));
-  expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
-  const measured = eventsOf(events, 'progress').filter(({ stage }) => stage === 'measure');
-  // The first event starts the bar, and the second adds what was done before.
-  expect(measured[1]?.bytesDone).toBeGreaterThanOrEqual(18);
-});
+test.each([
+  { signal: 'SIGTERM', before: 16, after: 1 },
+  { signal: 'SIGKILL', before: 3, after: 64 },
+])(
+  'after $signal, a run on $before threads resumes on $after',
+  async ({ signal, before, after }) => {
+    const [out, data] = [`killed-${before}`, `killed-data-${before}`];
+    const command = (threads: number): string[] =>
+      args('quantize', out, ...BEST, '--score-chunks', '8', '--threads', String(threads));
+    const running = startRun(command(before), at(data));
+    await running.until(measuredPast(0.5));
+    const { pid } = await new Client(at(data, 'api.sock')).status();
+    process.kill(pid, signal);
+    await expect(running.done).rejects.toThrow();
+    const events = await run(command(after), data);
+    expect(digestsOf(at(out))).toEqual(digestsOf(at('alone')));
+    expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
+    // A crash may cost a minute, which is more than this whole calibration.
+    if (signal === 'SIGKILL') return;
+    const measured = eventsOf(events, 'progress').filter(({ stage }) => stage === 'measure');
+    // The first event starts the bar, and the second adds what was done before.
+    expect(measured[1]?.bytesDone).toBeGreaterThanOrEqual(18);
+  },
+);
 
 test('a streamed source is downloaded twice', async () => {
   const hub = await startHub();

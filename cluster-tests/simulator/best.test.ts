@@ -6,12 +6,12 @@
  * @module-tag long
  */
 
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { gramBytes } from '../../daemon/core/importance/gram.ts';
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import { expectEvents, findEventMs } from './expect-events.ts';
 import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
-import { calmCalibration, type MeasureScenario } from './scenario.ts';
+import { calmCalibration, type MeasureScenario, type PlannedFailure } from './scenario.ts';
 import { simulateBest, simulateStreamedBest } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
@@ -123,14 +123,41 @@ test('a stream downloads the source twice', async () => {
   expect(trace.filter((line) => line.includes('begins a download'))).toHaveLength(2);
 });
 
-test('a power cut costs one window, although two are in progress', async () => {
-  const scenario = { ...calm(0), chunkMs: 50, kind: 'troubled', calmFromMs: 600_000 } as const;
-  const whole = await simulateBest(1, { scenario });
-  const deathAtDisk = { step: 200, when: 'after', how: 'power cut' } as const;
-  const resumed = await simulateBest(1, { scenario: { ...scenario, deathAtDisk } });
-  expect(resumed).toMatchObject({ violation: undefined, deaths: 1 });
+describe('a single machine that keeps its windows in memory', () => {
   // A window is one layer, which 20 chunks pass.
-  expect(resumed.passed - whole.passed).toBeLessThanOrEqual(20);
+  const WINDOW_STEPS = 20;
+
+  /** The steps that are repeated after a failure at each of several moments of the calibration. */
+  async function countRepeated(chunkMs: number, what: PlannedFailure['what']): Promise<number[]> {
+    const scenario = { ...calm(0), chunkMs, kind: 'troubled', calmFromMs: 100_000_000 } as const;
+    const whole = await simulateBest(1, { scenario, traced: true });
+    const startMs = findEventMs(whole, /_MIXR.gguf: remove journal/);
+    const endMs = findEventMs(whole, /has measured all/);
+    const repeated: number[] = [];
+    for (const share of [0.2, 0.35, 0.5, 0.65, 0.8, 0.98]) {
+      const misfortunes = [{ atMs: startMs + share * (endMs - startMs), machine: 0, what }];
+      const resumed = await simulateBest(1, { scenario: { ...scenario, misfortunes } });
+      expect(resumed.violation).toBeUndefined();
+      repeated.push(resumed.passed - whole.passed);
+    }
+    return repeated;
+  }
+
+  test('loses only the window in progress to Ctrl-C', async () => {
+    const repeated = await countRepeated(50, { kind: 'interrupt' });
+    expect(Math.max(...repeated)).toBeLessThanOrEqual(WINDOW_STEPS);
+  });
+
+  test('loses at most a minute and the window in progress to a power cut', async () => {
+    const repeated = await countRepeated(1200, { kind: 'power cut', awayMs: 10 });
+    expect(Math.max(...repeated)).toBeGreaterThan(WINDOW_STEPS);
+    expect(Math.max(...repeated)).toBeLessThanOrEqual(60_000 / 1200 + WINDOW_STEPS);
+  });
+
+  test('loses one window to a power cut if each takes over a minute', async () => {
+    const repeated = await countRepeated(4000, { kind: 'power cut', awayMs: 10 });
+    expect(Math.max(...repeated)).toBeLessThanOrEqual(WINDOW_STEPS);
+  });
 });
 
 test('the run restarts if a worker asks for a Gram matrix that it lost in a power cut', async () => {

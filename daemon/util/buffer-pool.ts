@@ -20,7 +20,7 @@ interface Idle {
 // The Gram matrices of a layer with many experts.
 const IDLE_MAX = 256;
 // A small request must not take the buffer that the next large one needs.
-const SIZE_RATIO_MAX = 2;
+const SIZE_RATIO_MAX = 1.5;
 // About as long as a window of a large model takes on a slow machine.
 const SWEEP_MS = 20_000;
 // V8 counts a transfer as an allocation, so only small buffers can afford it.

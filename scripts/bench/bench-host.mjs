@@ -5,8 +5,9 @@
 //     SOURCE           a folder; default: four generated layers of Llama 3.1 8B
 //     --quantd FILE    the launcher of another build; default: that of this one
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { createReadStream, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { finished } from 'node:stream/promises';
 import { parseArgs } from 'node:util';
 import { launcher, root } from '../../cluster-tests/support/built.ts';
 import { writeLayers } from '../../cluster-tests/support/checkpoints/real-shapes.ts';
@@ -77,6 +78,10 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exi
 
 const [source = join(scratch, 'source')] = positionals;
 if (positionals.length === 0) await writeLayers('Llama-3.1-8B', source, 4);
+// The page cache starts with the source, so that the disk is not part of the measurement.
+for (const file of readdirSync(source, { withFileTypes: true })) {
+  if (!file.isDirectory()) await finished(createReadStream(join(source, file.name)).resume());
+}
 const recording = join(scratch, 'perf.data');
 for (const event of profile(source, recording)) {
   if (event.type === 'output') console.log(`SHA-256 ${event.sha256}`);

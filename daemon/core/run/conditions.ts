@@ -53,8 +53,8 @@ export interface RunMachines extends Machines {
   readonly hasCard: boolean;
   /** All of this machine's memory, which the page cache shares. */
   readonly totalMemoryBytes: number;
-  /** Whether it has the memory to refine one window while it calibrates another. */
-  readonly holdsTwoWindows: boolean;
+  /** The memory that is left while it refines one window and calibrates another; negative if it cannot. */
+  readonly spareMemoryBytes: number;
   /** Whether other machines work for this one, or did when the run began. */
   readonly isCluster: boolean;
   /** Whether the cluster should have one window if that fits on the disk: guests need it, and so does a run that began in one. */

@@ -21,7 +21,7 @@ import { joinWindows, type LayerWindow } from './windows.ts';
 
 // Joining the sums of a layer reads and writes all of them: rarely enough to cost little, often enough to save space.
 export const SUMS_FILES_MAX = 8;
-// The share of the offered memory that a layer's sums may take before they are paged.
+// The share of the memory that a layer's sums, or the results of a window, may take before they go to the disk.
 const MEMORY_SHARE = 1 / 4;
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
@@ -159,6 +159,19 @@ export function storedSourceBytes(
 export function largestGramBytes({ passes }: RunSpec, windows: readonly LayerWindow[]): number {
   const statistics = passes.calibration?.model.statistics ?? [];
   return Math.max(...windows.map(({ from, to }) => gramBytes(statistics.slice(from, to).flat())));
+}
+
+/** The activations and Gram matrices of two overlapping windows, if memory has room for them. */
+export function planHeldBytes(
+  spec: RunSpec,
+  windows: readonly LayerWindow[],
+  spareMemoryBytes: number,
+): number | undefined {
+  const { calibration } = spec.passes;
+  // A looped layer replaces its stored total in each window, so an earlier checkpoint could not be resumed.
+  if (calibration === undefined || loopedSumsBytes(calibration.model) > 0) return undefined;
+  const bytes = passActivationBytes(calibration) + 2 * largestGramBytes(spec, windows);
+  return bytes <= MEMORY_SHARE * spareMemoryBytes ? bytes : undefined;
 }
 
 /** What the first pass stores besides, if it starts during the download. */

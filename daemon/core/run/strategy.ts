@@ -19,6 +19,7 @@ import {
   pagedSumsBytes,
   passActivationBytes,
   plainTypesBytes,
+  planHeldBytes,
   referenceBytes,
   storedSourceBytes,
   windowedBytes,
@@ -67,6 +68,8 @@ export interface Strategy {
   /** The workers that keep the blocks of their layers until the score, and the space that this takes on each. */
   readonly keptBlockBytes?: ReadonlyMap<string, number>;
   readonly overlaps: Overlaps;
+  /** Set if the calibration keeps its activations and Gram matrices in memory between checkpoints: the most that they take. */
+  readonly heldBytes?: number | undefined;
   readonly disk: DiskPlan;
 }
 
@@ -313,7 +316,7 @@ function planWindows(run: RunConditions, sharing: Sharing, sizes = listWindowSiz
   const overlapsBlocks =
     !machines.isCluster &&
     machines.threads > 1 &&
-    machines.holdsTwoWindows &&
+    machines.spareMemoryBytes >= 0 &&
     (!sharesSweeps || cachedWindows >= 3) &&
     missingSpace([...required, ...listParts(run, windows, 'blocks')]) === undefined;
   const overlap = overlapsBlocks ? 'blocks' : chooseClusterOverlap(run, homes);
@@ -329,7 +332,20 @@ function planWindows(run: RunConditions, sharing: Sharing, sizes = listWindowSiz
   };
   const overlaps = { ...defaultOverlaps(run), windows: overlap };
   const defersScore = sharing === 'all-but-score';
-  return { windows, windowLayers, sharesSweeps, defersScore, loading, homes, overlaps, disk };
+  const heldBytes = overlapsBlocks
+    ? planHeldBytes(run.spec, windows, machines.spareMemoryBytes)
+    : undefined;
+  return {
+    windows,
+    windowLayers,
+    sharesSweeps,
+    defersScore,
+    loading,
+    homes,
+    overlaps,
+    heldBytes,
+    disk,
+  };
 }
 
 /** A resumed run keeps its plan of the disks, but its machines may have less memory now. */

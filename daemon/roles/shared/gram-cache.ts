@@ -4,6 +4,7 @@ import { squareBytes } from '../../core/importance/gram.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { returnBuffer } from '../../util/buffer-pool.ts';
+import type { HeldBuffers } from '../../util/held-buffers.ts';
 
 /** If the result is a borrowed buffer, the cache returns it. */
 type Load = (digest: Uint8Array, bytes: number) => Promise<Uint8Array>;
@@ -20,11 +21,14 @@ export const GRAM_CACHE_BYTES: number = 64 * 1024 * 1024;
 
 export class GramCache {
   readonly #load: Load;
+  readonly #held: HeldBuffers | undefined;
   /** Ordered from least to most recently used. */
   readonly #known = new Map<string, Entry>();
 
-  constructor(load: Load) {
+  /** @param held matrices that are in memory anyway, by digest */
+  constructor(load: Load, held?: HeldBuffers) {
     this.#load = load;
+    this.#held = held;
   }
 
   /** Gives `work` the task with the values of its Gram matrices, which it may use until it has ended. */
@@ -37,7 +41,7 @@ export class GramCache {
       if (headGram === undefined) return await work(filled);
       // These are small, and would evict a large matrix that the next task needs.
       const bytes = squareBytes(tensorRows(tensor.shape).rowsPerSlice, headGram.width);
-      const values = await this.#load(headGram.digest, bytes);
+      const values = this.#findHeld(headGram.digest) ?? (await this.#load(headGram.digest, bytes));
       const withHeads = { ...filled, headGram: { ...headGram, values } };
       return await work(withHeads).finally(() => returnBuffer(values));
     } finally {
@@ -50,7 +54,15 @@ export class GramCache {
     for (const key of this.#known.keys()) this.#evict(key);
   }
 
+  /** A view of its own, so that returning it does not end the holder's loan. */
+  #findHeld(digest: Uint8Array): Uint8Array | undefined {
+    return this.#held?.get(digest.toHex())?.subarray();
+  }
+
   #hold(digest: Uint8Array, bytes: number): Entry {
+    const held = this.#findHeld(digest);
+    // It is not cached, since its buffer is reused after its window.
+    if (held !== undefined) return { bytes, values: Promise.resolve(held), holders: 1 };
     const key = digest.toHex();
     const known = this.#known.get(key);
     this.#known.delete(key);

@@ -114,6 +114,8 @@ export class StageRunner {
   /** It is held for as long as a micro-batch is ready to compute. */
   readonly #turn: Turn;
   #readyUbatches = 0;
+  /** A shorter lease is planned like the longest, or its larger slices would need another scratch buffer. */
+  #chunksMax = 0;
   /** Micro-batches in memory beyond the first of each lease. */
   #secondUbatches = 0;
   /** Leases wait for space, and micro-batches for a layer. */
@@ -224,8 +226,9 @@ export class StageRunner {
     let weights = 0;
     for (let index = task.from; index < task.to; index++) weights += sourceBytes(index);
     const missing = model.layers.slice(task.from + prepared.length, task.to);
+    this.#chunksMax = Math.max(this.#chunksMax, task.chunks.length);
     return (isOnGpu ? planGpuUbatches : planUbatches)({
-      chunks: task.chunks.length,
+      chunks: this.#chunksMax,
       positions,
       stateBytes: stateBytes(registers, positions),
       scratchBytes: (chunks) =>
@@ -240,7 +243,7 @@ export class StageRunner {
       spareBytes: Math.min(memoryBytesMax - memoryBytes, cacheBytes - weights),
       // Each micro-batch reads the weights that memory does not hold.
       hint: weights > cacheBytes ? undefined : task.ubatchHint,
-      ubatchChunksMax: task.ubatchChunks === 0 ? task.chunks.length : task.ubatchChunks,
+      ubatchChunksMax: task.ubatchChunks === 0 ? this.#chunksMax : task.ubatchChunks,
     });
   }
 

@@ -20,6 +20,7 @@ import { type VisitedLayers, visitsOf } from '../../core/models/forward/visits.t
 import type { Clock, DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
 import { borrowBuffer, returnBuffer } from '../../util/buffer-pool.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
+import type { HeldBuffers } from '../../util/held-buffers.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
@@ -35,6 +36,8 @@ export interface GramPorts {
   readonly measurements: DurableFolders;
   readonly openFile: OpenFile;
   readonly kernels: Pick<Kernels, 'info' | 'sha256' | 'checksum' | 'finishGram'>;
+  /** Set if matrices stay in memory, by digest, and only a checkpoint writes their files. */
+  readonly heldGram?: HeldBuffers | undefined;
 }
 
 export interface GramStore {
@@ -143,7 +146,7 @@ export class GramWriter {
 export async function writeGram(
   { statistics, bytes }: MeasuredLayer,
   files: Pick<DurableFiles, 'write'>,
-  { kernels }: Pick<GramPorts, 'kernels'>,
+  { kernels, heldGram }: Pick<GramPorts, 'kernels' | 'heldGram'>,
   signal: AbortSignal,
 ): Promise<LockedGram[]> {
   const inputs = splitGram(statistics, bytes);
@@ -156,6 +159,10 @@ export async function writeGram(
       signal.throwIfAborted();
       const squares = await finishSpans(spans, kernels);
       const digest = (await kernels.sha256(squares)).toHex();
+      if (heldGram !== undefined) {
+        heldGram.add(digest, squares);
+        return digest;
+      }
       // Equal matrices would collide in one temporary file.
       if (!written.has(digest)) {
         written.add(digest);
@@ -204,7 +211,7 @@ export function gramStoreOf(
   id: string,
   files: DurableFiles,
   entries: readonly LockedGram[],
-  { measurements, openFile, kernels }: GramPorts,
+  { measurements, openFile, kernels, heldGram }: GramPorts,
   remote?: RemoteGram,
 ): GramStore {
   const names = new Set(entries.flatMap(({ digests }) => digests));
@@ -215,7 +222,7 @@ export function gramStoreOf(
     await measurements.readInto(id, name, into);
     return await isGramIntact(name, into, kernels);
   };
-  const cache = new GramCache(async (digest, bytes) => {
+  const load = async (digest: Uint8Array, bytes: number): Promise<Uint8Array> => {
     const values = borrowBuffer(bytes);
     if (await read(digest.toHex(), values).catch(() => false)) return values;
     // So the same command measures them again.
@@ -224,14 +231,16 @@ export function gramStoreOf(
     throw new FaultError(systemFaults.gone, {
       why: 'the stored Gram matrices are missing or damaged',
     });
-  });
+  };
   return {
     entries,
-    cache,
+    cache: new GramCache(load, heldGram),
     homeOf: (digest) => remote?.homeOf(digest),
     fetch,
     read: async (digest, offset, bytes) => {
       if (!names.has(digest)) return undefined;
+      const held = heldGram?.get(digest);
+      if (held !== undefined) return held.slice(offset, offset + bytes);
       try {
         // Even a home may ask, if its own copy is damaged.
         await fetch(digest, forgotten.signal);

@@ -50,6 +50,8 @@ import { WindowedPass } from './windowed-pass.ts';
 import { isSingle, type Windows } from './windows.ts';
 
 const LEFT_OUT = 'left out';
+// The most that a crash costs besides the window in progress, while their results stay in memory.
+const CHECKPOINT_MS = 60_000;
 
 /** Earlier windows were calibrated with these chunks, so the sweep has to restart without them. */
 export class BadChunks extends Error {
@@ -68,7 +70,9 @@ interface CalibrationTask {
   /** Finishes and stores the sums that `compute` has left. */
   readonly store: WindowTask;
   /** Call it when a window has been quantized. */
-  dropGram(window: LayerWindow): Promise<void>;
+  endWindow(window: LayerWindow): Promise<void>;
+  /** Stores the results that are only in memory, so that the next run resumes after them. */
+  checkpoint(): Promise<void>;
 }
 
 export class Calibrator implements SweepContext {
@@ -107,7 +111,7 @@ export class Calibrator implements SweepContext {
     this.hasAllGram = isSingle(windows);
     this.#opened = opened;
     this.#files = files;
-    this.#sums = new WindowSums(opened, files, gramFolder);
+    this.#sums = new WindowSums(opened, files, gramFolder, windows.holdsResults === true);
     this.#gramFolder = gramFolder;
     this.#writer = request.calibration.moments && new GramWriter(gramFolder, ports, context.drain);
     const memory = { memoryBytes: offer.memoryBytes, memoryBytesMax };
@@ -153,17 +157,24 @@ export class Calibrator implements SweepContext {
 
   /** @param refined the first window whose Gram matrices are needed; if they are gone, the task starts over */
   async createTask(refined?: LayerWindow): Promise<CalibrationTask> {
-    const { request, context } = this.#opened;
+    const { request, ports, context } = this.#opened;
     const [windowed, sums] = [await this.#openPass(), this.#sums];
     const { boundary, tokens, pass } = windowed;
     const isLost = boundary > 0 && !sums.has(boundary - 1);
     if (isLost || !(await sums.hasGram({ from: refined?.from ?? boundary, to: boundary })))
       await windowed.drop();
+    if (this.windows.holdsResults) windowed.holdActivations();
     let storedTo = windowed.boundary;
-    // Deleting Gram matrices must not meet those that another window has written, but not yet listed.
+    // Deleting Gram matrices must not meet those that another window has written but not yet listed, or a checkpoint.
     const gramFolder = new Mutex();
     const dropGramBefore = async (from: number): Promise<void> => {
       if (!this.hasAllGram) await gramFolder.run(() => sums.dropGramExcept({ from, to: storedTo }));
+    };
+    let checkpointMs = ports.clock.now();
+    const checkpoint = async (): Promise<void> => {
+      if (!this.windows.holdsResults) return;
+      await gramFolder.run(() => sums.storeGram().then(() => windowed.checkpoint()));
+      checkpointMs = ports.clock.now();
     };
     await dropGramBefore(refined?.from ?? storedTo);
     await pass.store.dropAtHomes();
@@ -206,16 +217,18 @@ export class Calibrator implements SweepContext {
       commit: async (window) => {
         if (this.#whole !== undefined) return;
         const layers = windowed.layersOf(window);
-        await windowed.advance(window);
+        await gramFolder.run(() => windowed.advance(window));
+        if (ports.clock.now() - checkpointMs >= CHECKPOINT_MS) await checkpoint();
         await sums.dropEarlierTotals(layers);
       },
     };
-    const dropGram = async (window: LayerWindow): Promise<void> => {
+    const endWindow = async (window: LayerWindow): Promise<void> => {
       this.#remote?.forget(await sums.readGramEntries(window));
-      // The last window's Gram matrices stay, so that a damaged block can still be repaired.
+      // The last window's Gram matrices stay, so that a damaged block can still be repaired. They need no checkpoint.
       if (window.to < pass.model.layers.length) await dropGramBefore(window.to);
+      else if (this.windows.holdsResults) await gramFolder.run(() => windowed.checkpoint());
     };
-    return { compute, store, dropGram };
+    return { compute, store, endWindow, checkpoint };
   }
 
   /** Prepares the next sweep. @throws FaultError if no chunk is left */
@@ -270,6 +283,7 @@ export class Calibrator implements SweepContext {
 
   /** Deletes what it has stored between windows. */
   async drop(): Promise<void> {
+    this.#sums.heldGram?.clear();
     const windowed = await this.#openPass();
     await windowed.drop();
     await windowed.pass.files.drop();
@@ -351,6 +365,7 @@ export class Calibrator implements SweepContext {
     const { request, ports } = this.#opened;
     if (!request.calibration.moments) return undefined;
     const files = await ports.measurements.open(this.#gramFolder);
-    return gramStoreOf(this.#gramFolder, files, entries, ports, this.#remote);
+    const { heldGram } = this.#sums;
+    return gramStoreOf(this.#gramFolder, files, entries, { ...ports, heldGram }, this.#remote);
   }
 }

@@ -20,7 +20,12 @@ const READ_BYTES = 8 * 2 ** 20;
 
 export function storedWindows(
   { all, pass, overlap, source, files, start, clock, report, drain }: WindowParts,
-  { sharesSweeps, loading, homes }: Pick<Strategy, 'sharesSweeps' | 'loading' | 'homes'>,
+  {
+    sharesSweeps,
+    loading,
+    homes,
+    heldBytes,
+  }: Pick<Strategy, 'sharesSweeps' | 'loading' | 'homes' | 'heldBytes'>,
 ): Windows {
   const isReadHere = ({ layer }: WindowRange): boolean => !findHome(homes, layer)?.keeper;
   const fetch: Windows['fetch'] = async (wanted, purpose, runner) => {
@@ -34,7 +39,8 @@ export function storedWindows(
     const loadedMax = runner.runningMax + Number(loading === 'ahead');
     await runInTurn(wanted, { ...runner, load, loadedMax }, drain);
   };
-  return { ...singleWindow, all, pass, overlap, sharesSweeps, fetch };
+  const holdsResults = heldBytes !== undefined;
+  return { ...singleWindow, all, pass, overlap, sharesSweeps, holdsResults, fetch };
 }
 
 /** Hard disks and network drives serve large sequential reads many times faster than the page faults of a pass. */

@@ -66,7 +66,7 @@ export async function runWindows(
     if (isStaggered) await Promise.allSettled([computing]);
     if (planned) await blocks?.make(planned, homes);
     await endWindow(open);
-    await calibration?.dropGram(window);
+    await calibration?.endWindow(window);
   };
 
   try {
@@ -74,6 +74,8 @@ export async function runWindows(
     return undefined;
   } catch (error) {
     if (error instanceof BadChunks) return error;
+    // If that fails too, the next run repeats the windows since the last checkpoint.
+    await calibration?.checkpoint().catch(() => undefined);
     throw error;
   }
 }

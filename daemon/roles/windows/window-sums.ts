@@ -9,6 +9,7 @@ import { gramOffset } from '../../core/importance/statistics.ts';
 import { isLastVisit, visitsOf } from '../../core/models/forward/visits.ts';
 import type { LayerRange } from '../../core/run/windows.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
+import { HeldBuffers } from '../../util/held-buffers.ts';
 import type { OpenedMeasurement } from '../pass/measure.ts';
 import { addSums } from '../shared/add-sums.ts';
 import { GramWriter } from '../sums/gram-store.ts';
@@ -19,8 +20,11 @@ export class WindowSums {
   /** The sums of each layer, and the digests of its Gram matrices; of a looped layer, the total of its visits so far. */
   readonly #files: CheckedFiles;
   readonly #gramFolder: string;
+  /** Set if Gram matrices stay in memory until a checkpoint. */
+  readonly heldGram: HeldBuffers | undefined;
 
-  constructor(opened: OpenedMeasurement, files: CheckedFiles, gramFolder: string) {
+  constructor(opened: OpenedMeasurement, files: CheckedFiles, gramFolder: string, isHeld: boolean) {
+    this.heldGram = isHeld ? new HeldBuffers() : undefined;
     this.#opened = opened;
     this.#files = files;
     this.#gramFolder = gramFolder;
@@ -44,7 +48,11 @@ export class WindowSums {
     const earlier = this.#visitBefore(layer);
     const total = earlier === undefined ? bytes : await this.#files.read(`total/${earlier}`);
     if (earlier !== undefined) await addSums(statistics, total, bytes, ports.kernels);
-    const writer = new GramWriter(this.#gramFolder, ports, context.drain);
+    const writer = new GramWriter(
+      this.#gramFolder,
+      { ...ports, heldGram: this.heldGram },
+      context.drain,
+    );
     if (atHome !== undefined) writer.expect(layer, atHome);
     if (isLastVisit(model.layers, layer)) await writer.add({ statistics, bytes: total }, layer);
     else await this.#files.write(`total/${layer}`, total);
@@ -71,15 +79,26 @@ export class WindowSums {
 
   async hasGram(layers: LayerRange): Promise<boolean> {
     const folder = await this.#opened.ports.measurements.open(this.#gramFolder);
-    const stored = new Set(await folder.list());
+    const stored = new Set([...(await folder.list()), ...(this.heldGram?.names ?? [])]);
     return (await this.#listGramFiles(layers)).every((name) => stored.has(name));
   }
 
   async dropGramExcept(layers: LayerRange): Promise<void> {
     const folder = await this.#opened.ports.measurements.open(this.#gramFolder);
     const kept = new Set(await this.#listGramFiles(layers));
+    this.heldGram?.keepOnly([...kept]);
     const others = (await folder.list()).filter((name) => !kept.has(name));
     await mapConcurrently(others, REMOVALS_AT_A_TIME, (name) => folder.remove(name));
+  }
+
+  /** Writes the Gram matrices that are in memory. It must not overlap with `dropGramExcept`. */
+  async storeGram(): Promise<void> {
+    const folder = await this.#opened.ports.measurements.open(this.#gramFolder);
+    const stored = new Set(await folder.list());
+    for (const name of this.heldGram?.names ?? []) {
+      const squares = this.heldGram?.get(name);
+      if (squares !== undefined && !stored.has(name)) await folder.write(name, squares);
+    }
   }
 
   async #listGramFiles(layers: LayerRange): Promise<string[]> {

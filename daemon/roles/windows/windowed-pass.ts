@@ -1,5 +1,5 @@
 /**
- * Runs a pass window by window, and keeps the activations between two windows on the disk.
+ * Runs a pass window by window, and keeps the activations between two windows on the disk, or in memory until a checkpoint.
  *
  *   stored activations ──▶ the layers of a window, pipelined over the machines ──▶ stored activations
  *
@@ -10,6 +10,8 @@ import type { Report } from '../../../proto/events/events.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { ALL_LAYERS, type LayerRange, type LayerWindow } from '../../core/run/windows.ts';
+import { borrowBuffer } from '../../util/buffer-pool.ts';
+import { HeldBuffers } from '../../util/held-buffers.ts';
 import { Waiters } from '../../util/waiters.ts';
 import type { Homes } from '../pass/homes.ts';
 import { type PassResult, runPass } from '../pass/measure.ts';
@@ -22,6 +24,8 @@ const BOUNDARY = 'boundary';
 export class WindowedPass {
   readonly pass: Measuring;
   readonly #activations: CheckedFiles;
+  /** Set if activations stay in memory. */
+  #held: HeldBuffers | undefined;
   readonly #windows: readonly LayerWindow[];
   /** A window waits here for the chunks that are still in the one before it. */
   readonly #arrivals = new Waiters();
@@ -69,6 +73,11 @@ export class WindowedPass {
     return variants.length * calibration.chunks.length * calibration.chunkTokens;
   }
 
+  /** From now on, only `checkpoint` stores activations and records the progress. */
+  holdActivations(): void {
+    this.#held = new HeldBuffers();
+  }
+
   /** Starts the progress bar of a calibration. */
   beginProgress(): void {
     const { calibration, model } = this.pass;
@@ -110,45 +119,84 @@ export class WindowedPass {
   /** Records that the window is done, and deletes the activations before it. */
   async advance(window: LayerWindow): Promise<void> {
     const { to } = this.layersOf(window);
-    await this.#activations.writeJson(BOUNDARY, to);
+    if (this.#held === undefined) await this.#record(to);
     this.boundary = to;
-    // The next window may be writing its own.
-    const next = this.#windows
-      .filter(({ from }) => from === to)
-      .map((each) => this.layersOf(each).to);
-    const chunks = chunkNumbers(this.pass);
-    const states = [to, ...next].flatMap((boundary) =>
-      chunks.map((chunk) => `${boundary}/${chunk}`),
-    );
-    await this.#activations.keepOnly([BOUNDARY, ...states]);
+    this.#held?.keepOnly(this.#listNeeded(to));
+  }
+
+  /** Stores the activations that are in memory, so that the pass can resume here. It must not overlap with `advance`. */
+  async checkpoint(): Promise<void> {
+    const { boundary } = this;
+    if (boundary === 0) return;
+    for (const key of this.#listStates(boundary)) {
+      const state = this.#held?.get(key);
+      if (state !== undefined && !this.#activations.has(key))
+        await this.#activations.write(key, state);
+    }
+    // The pass may have been dropped meanwhile.
+    if (this.boundary === boundary) await this.#record(boundary);
   }
 
   /** Deletes the activations; the pass would start again. */
   async drop(): Promise<void> {
     this.boundary = 0;
+    this.#held?.clear();
     await this.#activations.drop();
+  }
+
+  async #record(boundary: number): Promise<void> {
+    await this.#activations.writeJson(BOUNDARY, boundary);
+    await this.#activations.keepOnly([BOUNDARY, ...this.#listNeeded(boundary)]);
+  }
+
+  /** The next window may be writing its own. */
+  #listNeeded(boundary: number): string[] {
+    const next = this.#windows
+      .filter(({ from }) => from === boundary)
+      .map((each) => this.layersOf(each).to);
+    return [boundary, ...next].flatMap((each) => this.#listStates(each));
+  }
+
+  #listStates(boundary: number): string[] {
+    return chunkNumbers(this.pass).map((chunk) => `${boundary}/${chunk}`);
+  }
+
+  #has(key: string): boolean {
+    return this.#held?.has(key) || this.#activations.has(key);
+  }
+
+  async #read(key: string, into: Uint8Array): Promise<void> {
+    const held = this.#held?.get(key);
+    if (held === undefined) await this.#activations.read(key, into);
+    else into.set(held);
+  }
+
+  async #write(key: string, state: Uint8Array): Promise<void> {
+    if (this.#held === undefined) return await this.#activations.write(key, state);
+    const copy = borrowBuffer(state.length);
+    copy.set(state);
+    this.#held.add(key, copy);
   }
 
   #passWindow(window: LayerWindow, { earlierWindow }: Homes): PassWindow | undefined {
     const { from, to } = this.layersOf(window);
     if (from === 0 && to === this.pass.model.layers.length) return undefined;
-    const activations = this.#activations;
     return {
       from,
       to,
       awaitInput: async (chunk) => {
         const key = `${from}/${chunk}`;
-        if (earlierWindow && !activations.has(key))
+        if (earlierWindow && !this.#has(key))
           await Promise.race([this.#arrivals.wait(key), earlierWindow]);
       },
-      readInput: (chunk, into) => activations.read(`${from}/${chunk}`, into),
+      readInput: (chunk, into) => this.#read(`${from}/${chunk}`, into),
       writeOutput: async (chunk, state) => {
         const key = `${to}/${chunk}`;
         // The next window may be reading an earlier copy, which has the same bytes.
-        if (!activations.has(key)) await activations.write(key, state);
+        if (!this.#has(key)) await this.#write(key, state);
         this.#arrivals.wake(key);
       },
-      hasOutput: (chunk) => activations.has(`${to}/${chunk}`),
+      hasOutput: (chunk) => this.#has(`${to}/${chunk}`),
     };
   }
 }

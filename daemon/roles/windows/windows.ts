@@ -28,6 +28,8 @@ export interface Windows {
   /** Whether passes share their sweeps, because each one reads the whole source again. */
   readonly sharesSweeps: boolean;
   readonly overlap?: WindowOverlap | undefined;
+  /** Whether a calibration keeps the results of a window in memory, and stores them only at a checkpoint. */
+  readonly holdsResults?: boolean;
   /** Whether a download has the progress bar now. */
   readonly isDownloading: boolean;
   /** The windows that can run while a source that stays is downloaded. Their `fetch` ends with the download. */

@@ -127,12 +127,12 @@ export function findOverlappingPeers(spec: RunSpec, ports: RunPorts): Set<PeerId
   return new Set(fitting.map(({ peer }) => peer));
 }
 
-/** Whether this machine has the memory to refine one window while it calibrates another. */
-export function canRefineInBackground(
+/** The memory that this machine has left while it refines one window and calibrates another; negative if it cannot. */
+export function countSpareMemory(
   spec: RunSpec,
   { offer, memoryBytesMax = offer.memoryBytes, kernels, sizeScratch }: RunPorts,
-): boolean {
-  if (spec.passes.calibration === undefined) return false;
+): number {
+  if (spec.passes.calibration === undefined) return Number.NEGATIVE_INFINITY;
   const { model, chunks } = spec.passes.calibration;
   const { threads } = kernels.info;
   const sizes = sizeStage(
@@ -146,5 +146,5 @@ export function canRefineInBackground(
     taskBytes(spec, countLeases(devicesOf(offer), true).leasesMax),
   );
   // The total of the groups so far is in memory, and so are the finished Gram matrices of the earlier window.
-  return calibrating + refining + 2 * sizes.sumsBytesLargest <= memoryBytesMax;
+  return memoryBytesMax - (calibrating + refining + 2 * sizes.sumsBytesLargest);
 }

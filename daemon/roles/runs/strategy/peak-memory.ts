@@ -44,7 +44,7 @@ export function estimatePeakMemory(run: MemoryInputs, { tasks }: Plan): number {
   const beside = { none: 0, blocks: quantizing, all: Math.max(calibrating, quantizing) };
   const stages = [
     passBytes(run, search, true),
-    calibrating + beside[strategy.overlaps.windows],
+    calibrating + beside[strategy.overlaps.windows] + (strategy.heldBytes ?? 0),
     quantizing,
     spec.scoreChunks === undefined ? 0 : passBytes(run, score, true),
   ];

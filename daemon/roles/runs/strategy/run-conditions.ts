@@ -15,7 +15,7 @@ import {
   unwrittenBytes,
   workersDownload,
 } from '../disk-space.ts';
-import { canRefineInBackground, findOverlappingPeers } from '../imatrix/memory-use.ts';
+import { countSpareMemory, findOverlappingPeers } from '../imatrix/memory-use.ts';
 import type { StrategyInputs } from '../run-ports.ts';
 import type { StrategyRecord } from './strategy-record.ts';
 
@@ -114,7 +114,7 @@ function describeMachines(
     memoryBytes: offer.memoryBytes,
     memoryBytesMax,
     totalMemoryBytes,
-    holdsTwoWindows: canRefineInBackground(spec, ports),
+    spareMemoryBytes: countSpareMemory(spec, ports),
     isCluster,
     prefersOneWindow: expectsWorkers || guests.length > 0,
     members: [
