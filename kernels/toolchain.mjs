@@ -72,7 +72,7 @@ const gpuSources = within('gpu', [
   ...['refiner', 'descent', 'link/device', 'link/serve', 'link/nvidia-driver'],
 ]);
 export const addonSources = [
-  ...within('hash', ['read-ahead', 'piece-hash', 'file-hash', 'file-checksum']),
+  ...within('hash', ['piece-hash', 'read-ahead', 'file-checksum']),
   'transfer/packed-weights',
   ...executorSources,
   ...backwardSources,
@@ -167,10 +167,7 @@ const architectures = {
         macros: ['__ARM_FEATURE_DOTPROD', '__ARM_FEATURE_MATMUL_INT8'],
       },
     },
-    extra: {
-      'hash/sha256-arm': ['-march=armv8-a+crypto'],
-      'hash/crc32c-arm': ['-march=armv8-a+crc'],
-    },
+    extra: { 'hash/crc32c-arm': ['-march=armv8-a+crc'] },
     fused: /\bfn?m(la|ls|add|sub)\b/,
   },
 };

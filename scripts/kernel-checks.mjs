@@ -130,13 +130,13 @@ async function checkNative() {
 /** What the CPU lacks is named, not passed over: every set in turn, as if the CPU had not this. */
 function checkLeftOut() {
   const { sets } = JSON.parse(readFileSync(join(programs, 'quantd.json'), 'utf8'));
-  const sha256 = process.arch === 'arm64' ? 'armv8' : 'sha-ni';
-  for (const set of [...sets.filter((name) => name !== 'scalar'), sha256]) {
+  const sha256 = process.arch === 'x64' ? ['sha-ni'] : [];
+  for (const set of [...sets.filter((name) => name !== 'scalar'), ...sha256]) {
     const env = { ...process.env, QUANTD_CPU_WITHOUT: set };
     for (const args of [
       ['check', '--self-test'],
       ['bench', '--smoke', '--types', 'Q8_0'],
-      ...(set === sha256 ? [] : [['check-forward', '--self-test']]),
+      ...(sha256.includes(set) ? [] : [['check-forward', '--self-test']]),
     ]) {
       const [name, ...rest] = args;
       const { status, stdout } = spawnSync(join(programs, name), rest, { encoding: 'utf8', env });

@@ -32,19 +32,19 @@ class Border : public Promising<Border> {
  public:
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "Kernels",
-                       {InstanceMethod<&Border::Quantize>("quantize"),
-                        InstanceMethod<&Border::Merge>("merge"),
-                        InstanceMethod<&Border::GramSum>("addGram"),
-                        InstanceMethod<&Border::Gram>("finishGram"),
-                        InstanceMethod<&Border::SumErrors>("sumErrors"),
-                        InstanceMethod<&Border::SumExtent>("sumExtent"),
-                        InstanceMethod<&Border::Pack>("packWeights"),
-                        InstanceMethod<&Border::Unpack>("unpackWeights"),
-                        InstanceMethod<&Border::HashBytes>("sha256"),
-                        InstanceMethod<&Border::ChecksumParts>("checksum"),
-                        InstanceMethod<&Border::HashFileAt>("sha256File"),
-                        InstanceMethod<&Border::HashPiecesAt>("sha256Pieces"),
-                        InstanceMethod<&Border::HashStep>("sha256Step"),
+                       {InstanceMethod<&Border::Start<QuantizeTask>>("quantize"),
+                        InstanceMethod<&Border::Start<MergeTask>>("merge"),
+                        InstanceMethod<&Border::Start<GramSumTask>>("addGram"),
+                        InstanceMethod<&Border::Start<GramTask>>("finishGram"),
+                        InstanceMethod<&Border::Start<ErrorsTask>>("sumErrors"),
+                        InstanceMethod<&Border::Start<ExtentSumTask>>("sumExtent"),
+                        InstanceMethod<&Border::Start<PackTask>>("packWeights"),
+                        InstanceMethod<&Border::Start<UnpackTask>>("unpackWeights"),
+                        InstanceMethod<&Border::Start<BytesHashTask>>("sha256"),
+                        InstanceMethod<&Border::Start<FileChecksumTask>>("checksum"),
+                        InstanceMethod<&Border::StartCancellable<FileHashTask>>("sha256File"),
+                        InstanceMethod<&Border::StartCancellable<PiecesHashTask>>("sha256Pieces"),
+                        InstanceMethod<&Border::Start<PiecesStepTask>>("sha256Step"),
                         InstanceMethod<&Border::CancelTask>("cancel"),
                         InstanceMethod<&Border::BytesDone>("bytesDone"),
                         InstanceMethod<&Border::Memory>("memory"),
@@ -65,8 +65,6 @@ class Border : public Promising<Border> {
       ThrowUnavailable(env, isa);
       return;
     }
-    size_t codes = 0;
-    sha256_ = RunnableSha256(&codes);
     threads_ = static_cast<uint32_t>(threads);
     Open(env, "quantd kernels", threads_);
   }
@@ -74,61 +72,23 @@ class Border : public Promising<Border> {
   ~Border() override { Shut(Env()); }
 
  private:
-  Napi::Value Quantize(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<QuantizeTask>(call.Env(), *kernels_, Codes()), call[0]).promise;
+  template <typename Kind>
+  std::unique_ptr<Kind> Create() {
+    if constexpr (std::is_constructible_v<Kind, Napi::Env>) {
+      return std::make_unique<Kind>(Env());
+    } else {
+      return std::make_unique<Kind>(Env(), *kernels_);
+    }
   }
 
-  Napi::Value Merge(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<MergeTask>(call.Env(), *kernels_), call[0]).promise;
+  template <typename Kind>
+  Napi::Value Start(const Napi::CallbackInfo& call) {
+    return Submit(Create<Kind>(), call[0]).promise;
   }
 
-  Napi::Value GramSum(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<GramSumTask>(call.Env()), call[0]).promise;
-  }
-
-  Napi::Value Gram(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<GramTask>(call.Env()), call[0]).promise;
-  }
-
-  Napi::Value SumErrors(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<ErrorsTask>(call.Env(), *kernels_), call[0]).promise;
-  }
-
-  Napi::Value SumExtent(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<ExtentSumTask>(call.Env(), Codes()), call[0]).promise;
-  }
-
-  Napi::Value Pack(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<PackTask>(call.Env()), call[0]).promise;
-  }
-
-  Napi::Value Unpack(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<UnpackTask>(call.Env()), call[0]).promise;
-  }
-
-  Napi::Value HashBytes(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<BytesHashTask>(call.Env(), *sha256_), call[0]).promise;
-  }
-
-  Napi::Value ChecksumParts(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<FileChecksumTask>(call.Env(), *sha256_), call[0]).promise;
-  }
-
-  Napi::Value HashFileAt(const Napi::CallbackInfo& call) {
-    return SubmitCancellable(std::make_unique<FileHashTask>(call.Env(), *sha256_), call[0]);
-  }
-
-  Napi::Value HashPiecesAt(const Napi::CallbackInfo& call) {
-    return SubmitCancellable(std::make_unique<PiecesHashTask>(call.Env(), Codes()), call[0]);
-  }
-
-  Napi::Value HashStep(const Napi::CallbackInfo& call) {
-    return Submit(std::make_unique<PiecesStepTask>(call.Env(), Codes()), call[0]).promise;
-  }
-
-  DigestCodes Codes() const {
-    size_t count = 0;
-    return {*sha256_, RunnableChecksums(&count)[0]};
+  template <typename Kind>
+  Napi::Value StartCancellable(const Napi::CallbackInfo& call) {
+    return SubmitCancellable(Create<Kind>(), call[0]);
   }
 
   // A zeroed, page-aligned ArrayBuffer of the given size, for direct I/O.
@@ -151,13 +111,12 @@ class Border : public Promising<Border> {
 
   // The offset of an array from the start of its page.
   Napi::Value PageOffset(const Napi::CallbackInfo& call) {
-    Bytes bytes = {};
-    const std::string wrong = ReadBytes(call[0], bytes);
-    if (!wrong.empty()) {
-      Napi::TypeError::New(call.Env(), "bytes " + wrong).ThrowAsJavaScriptException();
+    std::span<const uint8_t> bytes;
+    if (!ReadArray(call[0], bytes)) {
+      Napi::TypeError::New(call.Env(), "bytes do not fit").ThrowAsJavaScriptException();
       return call.Env().Undefined();
     }
-    return Napi::Number::New(call.Env(), reinterpret_cast<uintptr_t>(bytes.data) % kPageBytes);
+    return Napi::Number::New(call.Env(), reinterpret_cast<uintptr_t>(bytes.data()) % kPageBytes);
   }
 
   Napi::Value CancelTask(const Napi::CallbackInfo& call) { return Cancel(call); }
@@ -199,7 +158,7 @@ class Border : public Promising<Border> {
     info.Set("isa", kernels_->isa);
     info.Set("isas", isas);
     info.Set("threads", threads_);
-    info.Set("sha256", sha256_->name);
+    info.Set("sha256", FastestSha256().name);
     info.Set("quantizers", ListQuantizers(env, *kernels_));
     return info;
   }
@@ -225,7 +184,6 @@ class Border : public Promising<Border> {
   static constexpr uintptr_t kPageBytes = 4096;
 
   const Kernels* kernels_ = nullptr;
-  const Sha256Code* sha256_ = nullptr;
   uint32_t threads_ = 0;
 };
 

@@ -36,8 +36,6 @@ class ErrorsTask : public Promised {
     for (const Job& job : jobs_) Add(job);
   }
 
-  void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
-
  private:
   struct Sums {
     double errors, squares, clipped_errors, clipped_squares;
@@ -52,7 +50,8 @@ class ErrorsTask : public Promised {
     const float* whole = nullptr;
     const float* clipped = nullptr;
     const float* scales = nullptr;
-    uint8_t* sums = nullptr;
+    // It is written, but jobs may share it.
+    const uint8_t* sums = nullptr;
 
     size_t RowSize() const {
       return columns / kFormats[format].block_elements * kFormats[format].block_bytes;
@@ -70,12 +69,12 @@ class ErrorsTask : public Promised {
     }
     const Napi::Value scales = fields.Get("scales");
     const bool fits =
-        Take(fields.Get("blocks"), napi_uint8_array, rows * job.RowSize(), job.blocks) &&
-        Take(fields.Get("sums"), napi_uint8_array, sizeof(Sums), job.sums) &&
-        Take(fields.Get("source"), napi_float32_array, rows * columns, job.source) &&
-        Take(fields.Get("whole"), napi_float32_array, columns, job.whole) &&
-        Take(fields.Get("clipped"), napi_float32_array, columns, job.clipped) &&
-        (scales.IsUndefined() || Take(scales, napi_float32_array, columns, job.scales));
+        Take(fields.Get("blocks"), rows * job.RowSize(), job.blocks) &&
+        Take(fields.Get("sums"), sizeof(Sums), job.sums) &&
+        Take(fields.Get("source"), rows * columns, job.source) &&
+        Take(fields.Get("whole"), columns, job.whole) &&
+        Take(fields.Get("clipped"), columns, job.clipped) &&
+        (scales.IsUndefined() || Take(scales, columns, job.scales));
     return fits ? "" : "an array does not fit";
   }
 
@@ -97,16 +96,7 @@ class ErrorsTask : public Promised {
         sums.clipped_squares += clipped * value * value;
       }
     }
-    memcpy(job.sums, &sums, sizeof sums);
-  }
-
-  template <typename Element>
-  bool Take(const Napi::Value& array, napi_typedarray_type type, size_t count, Element*& data) {
-    Bytes bytes = {};
-    if (!ReadMemory(array, type, bytes).empty() || bytes.size != count * sizeof *data) return false;
-    Keep(array, bytes);
-    data = reinterpret_cast<Element*>(bytes.data);
-    return true;
+    memcpy(const_cast<uint8_t*>(job.sums), &sums, sizeof sums);
   }
 
   const Kernels& kernels_;

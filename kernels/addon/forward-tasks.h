@@ -115,39 +115,20 @@ class LayerTask : public ForwardTask {
     layer_ = found->second;
     const std::string wrong = CheckUbatch(layer_->spec, request_.chunks, request_.positions);
     if (!wrong.empty()) return wrong;
-    const std::string state_error = ReadState(fields.Get("state"), request_.state);
-    return state_error.empty() ? "" : "state " + state_error;
+    return ReadState(fields.Get("state"), request_.state) ? "" : "state does not fit";
   }
 
-  std::string ReadState(const Napi::Value& value, std::vector<float*>& state) {
+  bool ReadState(const Napi::Value& value, std::vector<float*>& state) {
     std::vector<size_t> widths;
     for (const RegisterSpec& spec : layer_->spec.registers) {
       if (spec.is_state) widths.push_back(spec.width);
     }
     const size_t tokens = request_.chunks * request_.positions;
-    std::string wrong;
-    const bool is_list = ReadList(value, [&](const Napi::Value& entry) {
-      Bytes bytes = {};
-      wrong = ReadMemory(entry, napi_float32_array, bytes);
-      if (!wrong.empty()) return false;
+    const bool fits = ReadList(value, [&](const Napi::Value& entry) {
       const size_t index = state.size();
-      if (index >= widths.size()) return false;
-      if (bytes.size != tokens * widths[index] * sizeof(float)) return false;
-      state.push_back(reinterpret_cast<float*>(bytes.data));
-      return Take(entry, bytes);
+      return index < widths.size() && Take(entry, tokens * widths[index], state.emplace_back());
     });
-    if (!wrong.empty()) return wrong;
-    return is_list && state.size() == widths.size() ? "" : "has wrong lengths";
-  }
-
-  // False if the memory belongs to another buffer of the job.
-  bool Take(const Napi::Value& array, const Bytes& bytes) {
-    for (const Bytes& other : taken_) {
-      if (Overlap(bytes, other)) return false;
-    }
-    taken_.push_back(bytes);
-    Keep(array, bytes);
-    return true;
+    return fits && state.size() == widths.size();
   }
 
   std::shared_ptr<const PreparedLayer> layer_;
@@ -156,7 +137,6 @@ class LayerTask : public ForwardTask {
 
  private:
   const PreparedLayers& layers_;
-  std::vector<Bytes> taken_;
 };
 
 class RunTask : public LayerTask {
@@ -178,15 +158,11 @@ class RunTask : public LayerTask {
 
  protected:
   std::string ReadScratchAndRest(Fields& fields) {
-    Bytes scratch = {};
-    const Napi::Value memory = fields.Get("scratch");
-    const std::string wrong = ReadBytes(memory, scratch);
-    if (!wrong.empty()) return "scratch " + wrong;
     const size_t wanted = ScratchBytes(*layer_, *tools_.forward, tools_.team->size(),
                                        request_.chunks, request_.positions);
-    if (scratch.size < wanted) return "scratch is too short";
-    request_.scratch = scratch.data;
-    if (!Take(memory, scratch)) return "scratch overlaps another buffer of the job";
+    std::span<uint8_t> scratch;
+    if (!Take(fields.Get("scratch"), scratch) || scratch.size() < wanted) return "scratch does not fit";
+    request_.scratch = scratch.data();
     return ReadRoundedAndSums(fields);
   }
 
@@ -199,17 +175,10 @@ class RunTask : public LayerTask {
     if (fields.Has("rounded") && !ReadList(fields.Get("rounded"), read_rounded)) {
       return "rounded names no weights that can be rounded";
     }
-    const Napi::Value wanted_sums = fields.Get("sums");
-    if (wanted_sums.IsUndefined()) return "";
-    Bytes sums = {};
-    const std::string bad = ReadBytes(wanted_sums, sums);
-    if (!bad.empty()) return "sums " + bad;
-    if (sums.size != SumsBytes(layer_->spec)) return "sums has a wrong length";
-    if (reinterpret_cast<uintptr_t>(sums.data) % sizeof(float) != 0 && HasGram(layer_->spec)) {
-      return "sums is not aligned";
-    }
-    request_.sums = sums.data;
-    return Take(wanted_sums, sums) ? "" : "sums overlaps another buffer of the job";
+    if (!fields.Has("sums")) return "";
+    if (!Take(fields.Get("sums"), SumsBytes(layer_->spec), request_.sums)) return "sums does not fit";
+    const bool is_aligned = reinterpret_cast<uintptr_t>(request_.sums) % sizeof(float) == 0;
+    return is_aligned || !HasGram(layer_->spec) ? "" : "sums is not aligned";
   }
 };
 
@@ -224,9 +193,8 @@ class TunedTask : public LayerTask {
     if (!wrong.empty()) return wrong;
     if (request_.chunks != 1) return "chunks is not 1";
     tuned_ = {request_.positions, request_.state, {}, {}};
-    if (fields.Has("gradients")) {
-      const std::string bad = ReadState(fields.Get("gradients"), tuned_.gradients);
-      if (!bad.empty()) return "gradients " + bad;
+    if (fields.Has("gradients") && !ReadState(fields.Get("gradients"), tuned_.gradients)) {
+      return "gradients do not fit";
     }
     const auto read = [&](const Napi::Value& entry) { return ReadFactorsOfWeight(entry); };
     if (!ReadList(fields.Get("factors"), read)) return "factors do not fit";
@@ -245,18 +213,11 @@ class TunedTask : public LayerTask {
     Fields fields(entry);
     Factors& factors = tuned_.factors.emplace_back();
     if (!fields.Has("values")) return fields.fits;
-    const auto read = [&](const Napi::Value& array, Bytes& bytes) {
-      return ReadMemory(array, napi_float32_array, bytes).empty() && Take(array, bytes);
-    };
-    Bytes values = {}, gradients = {};
-    if (!read(fields.Get("values"), values)) return false;
+    std::span<const float> values;
+    if (!Take(fields.Get("values"), values)) return false;
+    factors = {values.size(), values.data(), nullptr};
     const bool is_backward = !tuned_.gradients.empty();
-    if (is_backward && (!read(fields.Get("gradients"), gradients) || gradients.size != values.size)) {
-      return false;
-    }
-    factors = {values.size / sizeof(float), reinterpret_cast<const float*>(values.data),
-               reinterpret_cast<float*>(gradients.data)};
-    return true;
+    return !is_backward || Take(fields.Get("gradients"), values.size(), factors.gradients);
   }
 
   TunedRequest tuned_ = {};
@@ -281,17 +242,17 @@ class EmbedTask : public ForwardTask {
         request_.table.joined != kNone) {
       return "table or factor does not fit";
     }
-    const std::string lost = ReadTokens(fields.Get("tokens"));
-    if (!lost.empty()) return "tokens " + lost;
-    const Napi::Value array = fields.Get("into");
-    Bytes into = {};
-    const std::string bad = ReadMemory(array, napi_float32_array, into);
-    if (!bad.empty()) return "into " + bad;
-    const size_t numbers = request_.tokens.size() * request_.table.columns;
-    if (into.size != numbers * sizeof(float)) return "into has a wrong length";
-    request_.into = reinterpret_cast<float*>(into.data);
-    Keep(array, into);
-    return "";
+    std::span<const int32_t> tokens;
+    if (!ReadArray(fields.Get("tokens"), tokens) || tokens.size() > kTokensMax) {
+      return "tokens do not fit";
+    }
+    request_.tokens.assign(tokens.begin(), tokens.end());
+    for (const uint32_t token : request_.tokens) {
+      // A negative value becomes a large one.
+      if (token >= request_.table.rows) return "tokens are not in the table";
+    }
+    const size_t numbers = tokens.size() * request_.table.columns;
+    return Take(fields.Get("into"), numbers, request_.into) ? "" : "into does not fit";
   }
 
   void Run(Worker&) override {
@@ -303,21 +264,6 @@ class EmbedTask : public ForwardTask {
   }
 
  private:
-  std::string ReadTokens(const Napi::Value& value) {
-    Bytes bytes = {};
-    const std::string wrong = ReadMemory(value, napi_int32_array, bytes);
-    if (!wrong.empty()) return wrong;
-    const size_t count = bytes.size / sizeof(int32_t);
-    if (count > kTokensMax) return "are too many";
-    request_.tokens.resize(count);
-    if (count > 0) memcpy(request_.tokens.data(), bytes.data, bytes.size);
-    for (const uint32_t token : request_.tokens) {
-      // A negative value becomes a large one.
-      if (token >= request_.table.rows) return "are not in the table";
-    }
-    return "";
-  }
-
   EmbedRequest request_ = {};
   LoadReply reply_;
 };

@@ -22,23 +22,16 @@ class GramSumTask : public Promised {
 
   std::string Read(const Napi::Value& argument) {
     Fields fields(argument);
-    const Napi::Value into = fields.Get("into");
-    const Napi::Value added = fields.Get("added");
-    const bool fits = ReadBytes(into, into_).empty() && ReadBytes(added, added_).empty() &&
-                      into_.size == added_.size && into_.size % sizeof(float) == 0;
-    if (!fits || Overlap(into_, added_)) return "the sums do not fit";
-    Keep(into, into_);
-    Keep(added, added_);
-    return "";
+    const bool fits = Take(fields.Get("into"), into_) && into_.size() % sizeof(float) == 0 &&
+                      Take(fields.Get("added"), into_.size(), added_);
+    return fits ? "" : "the sums do not fit";
   }
 
-  void Run(Worker&) override { AddGram(added_.data, into_.size / sizeof(float), into_.data); }
-
-  void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
+  void Run(Worker&) override { AddGram(added_, into_.size() / sizeof(float), into_.data()); }
 
  private:
-  Bytes into_ = {};
-  Bytes added_ = {};
+  std::span<uint8_t> into_;
+  const uint8_t* added_ = nullptr;
 };
 
 class GramTask : public Promised {
@@ -56,28 +49,19 @@ class GramTask : public Promised {
     if (!Take(fields.Get("triangle"), sizeof(float) * Triangle(width_), triangle_)) {
       return "triangle does not fit";
     }
-    const bool fits = Take(fields.Get("square"), 2 * width_ * width_, square_);
-    return fits && !Overlap(triangle_, square_) ? "" : "square does not fit";
+    return Take(fields.Get("square"), 2 * width_ * width_, square_) ? "" : "square does not fit";
   }
 
-  void Run(Worker&) override { FinishGram(triangle_.data, width_, damping_, square_.data); }
-
-  void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
+  void Run(Worker&) override { FinishGram(triangle_, width_, damping_, square_); }
 
  private:
   // Keeps the sizes far from overflow.
   static constexpr size_t kWidthMax = 1 << 20;
 
-  bool Take(const Napi::Value& array, size_t size, Bytes& bytes) {
-    if (!ReadBytes(array, bytes).empty() || bytes.size != size) return false;
-    Keep(array, bytes);
-    return true;
-  }
-
   size_t width_ = 0;
   double damping_ = 0;
-  Bytes triangle_ = {};
-  Bytes square_ = {};
+  const uint8_t* triangle_ = nullptr;
+  uint8_t* square_ = nullptr;
 };
 
 }  // namespace

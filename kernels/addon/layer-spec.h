@@ -189,10 +189,9 @@ bool ReadWeight(const Napi::Value& value, WeightSpec& spec) {
 }
 
 bool ReadAngles(const Napi::Value& value, std::vector<float>& angles) {
-  Bytes bytes = {};
-  if (!ReadMemory(value, napi_float32_array, bytes).empty()) return false;
-  const auto* const numbers = reinterpret_cast<const float*>(bytes.data);
-  angles.assign(numbers, numbers + bytes.size / sizeof(float));
+  std::span<const float> numbers;
+  if (!ReadArray(value, numbers)) return false;
+  angles.assign(numbers.begin(), numbers.end());
   return true;
 }
 

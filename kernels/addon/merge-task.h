@@ -34,15 +34,8 @@ class MergeTask : public Promised {
     if (!ReadElement(fields.Get("element"), request_.format) || request_.format >= kPlainCount) {
       return "element is not F32, F16 or BF16";
     }
-    Bytes bytes = {};
-    const Napi::Value array = fields.Get("bytes");
-    const std::string wrong = ReadBytes(array, bytes);
-    if (!wrong.empty()) return "bytes " + wrong;
-    if (bytes.size != request_.rows * request_.columns * kFormats[request_.format].block_bytes) {
-      return "bytes has not rows * columns elements";
-    }
-    request_.bytes = bytes.data;
-    Keep(array, bytes);
+    const size_t bytes = request_.rows * request_.columns * kFormats[request_.format].block_bytes;
+    if (!Take(fields.Get("bytes"), bytes, request_.bytes)) return "bytes does not fit";
     if (!ReadFactor(fields.Get("left"), request_.rows, request_.left)) return "left does not fit";
     if (!ReadFactor(fields.Get("right"), request_.columns, request_.right)) {
       return "right does not fit";
@@ -60,18 +53,15 @@ class MergeTask : public Promised {
     spent.compute = running.Seconds();
   }
 
-  void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
-
  private:
   // Keeps every product of two counts far from 2^64.
   static constexpr size_t kCountMax = size_t{1} << 30;
 
   bool ReadValues(const Napi::Value& array, size_t count_min, const float*& values) {
-    Bytes bytes = {};
-    if (!ReadMemory(array, napi_float32_array, bytes).empty()) return false;
-    values = reinterpret_cast<const float*>(bytes.data);
-    Keep(array, bytes);
-    return bytes.size / sizeof(float) >= count_min;
+    std::span<const float> numbers;
+    if (!Take(array, numbers)) return false;
+    values = numbers.data();
+    return numbers.size() >= count_min;
   }
 
   bool ReadFactor(const Napi::Value& value, size_t count, LoraFactor& factor) {

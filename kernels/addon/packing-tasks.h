@@ -20,19 +20,16 @@ class PackingTask : public Promised {
   using Promised::Promised;
 
   std::string Read(const Napi::Value& array) {
-    const std::string wrong = ReadBytes(array, block_);
-    if (!wrong.empty()) return "block " + wrong;
-    Keep(array, block_);
-    return block_.size > 0 ? "" : "block is empty";
+    return Take(array, block_) && !block_.empty() ? "" : "block does not fit";
   }
 
  protected:
   uint8_t* BorrowBuffer(Worker& worker) const {
-    if (worker.read_buffer.size() < block_.size) worker.read_buffer.resize(block_.size);
+    if (worker.read_buffer.size() < block_.size()) worker.read_buffer.resize(block_.size());
     return worker.read_buffer.data();
   }
 
-  Bytes block_ = {};
+  std::span<uint8_t> block_;
   size_t packed_size_ = 0;
 };
 
@@ -42,8 +39,8 @@ class PackTask : public PackingTask {
 
   void Run(Worker& worker) override {
     uint8_t* const packed = BorrowBuffer(worker);
-    packed_size_ = PackWeights(block_.data, block_.size, packed);
-    memcpy(block_.data, packed, packed_size_);
+    packed_size_ = PackWeights(block_.data(), block_.size(), packed);
+    memcpy(block_.data(), packed, packed_size_);
   }
 
   void Settle(Napi::Env env) override {
@@ -60,14 +57,14 @@ class UnpackTask : public PackingTask {
     Fields fields(argument);
     const std::string wrong = PackingTask::Read(fields.Get("block"));
     if (!wrong.empty()) return wrong;
-    packed_size_ = fields.Integer("packedBytes", block_.size);
+    packed_size_ = fields.Integer("packedBytes", block_.size());
     return fields.fits ? "" : "packedBytes does not fit";
   }
 
   void Run(Worker& worker) override {
     uint8_t* const packed = BorrowBuffer(worker);
-    memcpy(packed, block_.data, packed_size_);
-    is_valid_ = UnpackWeights(packed, packed_size_, block_.data, block_.size);
+    memcpy(packed, block_.data(), packed_size_);
+    is_valid_ = UnpackWeights(packed, packed_size_, block_.data(), block_.size());
   }
 
   void Settle(Napi::Env env) override { deferred.Resolve(Napi::Boolean::New(env, is_valid_)); }

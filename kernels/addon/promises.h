@@ -10,8 +10,10 @@
 #include <napi.h>
 #include <string.h>
 
+#include <algorithm>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -26,15 +28,34 @@ constexpr uint32_t kThreadsMax = 1024;
 constexpr double kIntegerMax = 9007199254740991.0;
 constexpr char kClosed[] = "the kernels are closed";
 
+template <typename Element>
+constexpr napi_typedarray_type kArrayType = napi_uint8_array;
+template <>
+constexpr napi_typedarray_type kArrayType<float> = napi_float32_array;
+template <>
+constexpr napi_typedarray_type kArrayType<int32_t> = napi_int32_array;
 
-struct Bytes {
-  uint8_t* data;
-  size_t size;
-};
-
-// For the accepted typed array types.
-size_t ElementBytes(napi_typedarray_type type) {
-  return type == napi_uint8_array ? 1 : sizeof(float);
+// The memory of a Uint8Array, Int32Array or Float32Array. False if it is anything else, or is
+// shared or detached.
+template <typename Element>
+bool ReadArray(const Napi::Value& value, std::span<Element>& elements) {
+  if (!value.IsTypedArray()) return false;
+  const napi_env env = value.Env();
+  napi_typedarray_type type = napi_uint8_array;
+  napi_value buffer = nullptr;
+  void* data = nullptr;
+  size_t length = 0;
+  bool is_plain = false;
+  bool is_detached = true;
+  const bool fits =
+      napi_get_typedarray_info(env, value, &type, &length, &data, &buffer, nullptr) == napi_ok &&
+      type == kArrayType<std::remove_const_t<Element>> &&
+      napi_is_arraybuffer(env, buffer, &is_plain) == napi_ok && is_plain &&
+      napi_is_detached_arraybuffer(env, buffer, &is_detached) == napi_ok && !is_detached;
+  // A buffer that can shrink could take its pages away under a running task.
+  if (!fits || Napi::Object(env, buffer).Get("resizable").ToBoolean()) return false;
+  elements = {static_cast<Element*>(data), length};
+  return true;
 }
 
 // A task and what it needs of JavaScript: the promise it owes and the values it keeps alive.
@@ -42,25 +63,16 @@ class Promised : public Task {
  public:
   explicit Promised(Napi::Env env) : deferred(Napi::Promise::Deferred::New(env)) {}
   // On the main thread, after Run.
-  virtual void Settle(Napi::Env env) = 0;
-  void Keep(const Napi::Value& array, const Bytes& bytes) {
-    kept_.push_back({Napi::Persistent(array.As<Napi::Object>()), bytes});
-  }
+  virtual void Settle(Napi::Env env) { deferred.Resolve(env.Undefined()); }
   // Whether every kept array still is where it was: a getter that ran later may have detached one.
   bool StillThere() const {
-    for (const Kept& kept : kept_) {
+    return std::ranges::all_of(kept_, [](const Kept& kept) {
       size_t length = 0;
-      napi_typedarray_type type = napi_uint8_array;
       void* data = nullptr;
-      const napi_value array = kept.array.Value();
-      if (napi_get_typedarray_info(kept.array.Env(), array, &type, &length, &data, nullptr,
-                                   nullptr) != napi_ok) {
-        return false;
-      }
-      const size_t size = length * ElementBytes(type);
-      if (size != kept.bytes.size || (size > 0 && data != kept.bytes.data)) return false;
-    }
-    return true;
+      const napi_status status = napi_get_typedarray_info(kept.array.Env(), kept.array.Value(),
+                                                          nullptr, &length, &data, nullptr, nullptr);
+      return status == napi_ok && length == kept.length && (length == 0 || data == kept.bytes.data());
+    });
   }
   // The environment is shutting down and frees its references itself.
   void Abandon() {
@@ -71,46 +83,45 @@ class Promised : public Task {
   // Its number among those in flight; what the thread-safe function carries.
   uintptr_t ticket = 0;
 
+ protected:
+  // Reads an array, and keeps it alive for the task. Unless its elements are const, the task writes
+  // it, so it may overlap no other.
+  template <typename Element>
+  bool Take(const Napi::Value& array, std::span<Element>& elements) {
+    if (!ReadArray(array, elements)) return false;
+    Kept taken = {{}, std::as_bytes(elements), elements.size(), !std::is_const_v<Element>};
+    if (std::ranges::any_of(kept_, [&](const Kept& other) { return taken.Conflicts(other); })) {
+      return false;
+    }
+    taken.array = Napi::Persistent(array.As<Napi::Object>());
+    kept_.push_back(std::move(taken));
+    return true;
+  }
+
+  // The same for an array that must have `count` elements.
+  template <typename Element>
+  bool Take(const Napi::Value& array, size_t count, Element*& data) {
+    std::span<Element> elements;
+    if (!Take(array, elements)) return false;
+    data = elements.data();
+    return elements.size() == count;
+  }
+
  private:
   struct Kept {
     Napi::ObjectReference array;
-    Bytes bytes;
+    std::span<const std::byte> bytes;
+    size_t length;
+    bool is_written;
+
+    bool Conflicts(const Kept& other) const {
+      return (is_written || other.is_written) && length > 0 && other.length > 0 &&
+             bytes.data() < other.bytes.data() + other.bytes.size() &&
+             other.bytes.data() < bytes.data() + bytes.size();
+    }
   };
   std::vector<Kept> kept_;
 };
-
-// The memory of a Uint8Array, Int32Array or Float32Array; an empty string, or what is wrong with it.
-std::string ReadMemory(const Napi::Value& value, napi_typedarray_type type, Bytes& bytes) {
-  const char* no = type == napi_float32_array ? "is no Float32Array"
-                   : type == napi_int32_array ? "is no Int32Array"
-                                              : "is no Uint8Array";
-  if (!value.IsTypedArray()) return no;
-  const auto array = value.As<Napi::TypedArray>();
-  if (array.TypedArrayType() != type) return no;
-  napi_value buffer = nullptr;
-  void* data = nullptr;
-  size_t length = 0;
-  if (napi_get_typedarray_info(value.Env(), value, nullptr, &length, &data, &buffer, nullptr) !=
-      napi_ok) {
-    return "cannot be read";
-  }
-  bool plain = false;
-  if (napi_is_arraybuffer(value.Env(), buffer, &plain) != napi_ok || !plain) {
-    return "lies in shared memory";
-  }
-  bool detached = true;
-  if (napi_is_detached_arraybuffer(value.Env(), buffer, &detached) != napi_ok || detached) {
-    return "is detached";
-  }
-  // A buffer that can shrink could take its pages away under a running task.
-  if (Napi::Object(value.Env(), buffer).Get("resizable").ToBoolean()) return "is resizable";
-  bytes = {static_cast<uint8_t*>(data), length * ElementBytes(type)};
-  return "";
-}
-
-std::string ReadBytes(const Napi::Value& value, Bytes& bytes) {
-  return ReadMemory(value, napi_uint8_array, bytes);
-}
 
 // An integer in [low, high].
 bool ReadInteger(const Napi::Value& value, double low, double high, size_t& whole) {
@@ -121,16 +132,10 @@ bool ReadInteger(const Napi::Value& value, double low, double high, size_t& whol
   return static_cast<double>(whole) == number;
 }
 
-bool Overlap(const Bytes& a, const Bytes& b) {
-  return a.size > 0 && b.size > 0 && a.data < b.data + b.size && b.data < a.data + a.size;
-}
-
-// Of a digest or a checksum.
-template <typename Digested>
-Napi::Value ToUint8Array(Napi::Env env, const Digested& digest) {
-  auto array = Napi::Uint8Array::New(env, sizeof digest.bytes);
+Napi::Value ToUint8Array(Napi::Env env, std::span<const uint8_t> bytes) {
+  auto array = Napi::Uint8Array::New(env, bytes.size());
   // There is no memory when a worker is being terminated; then nobody waits for it either.
-  if (array.Data() != nullptr) memcpy(array.Data(), digest.bytes, sizeof digest.bytes);
+  if (array.Data() != nullptr) memcpy(array.Data(), bytes.data(), bytes.size());
   return array;
 }
 

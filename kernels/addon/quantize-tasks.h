@@ -52,10 +52,8 @@ class JobsTask : public Promised {
   std::string ReadJob(const Napi::Value& argument) {
     if (!argument.IsObject()) return "job is no object";
     const auto job = argument.As<Napi::Object>();
-    Bytes source = {};
-    const Napi::Value array = job.Get("source");
-    const std::string wrong = ReadBytes(array, source);
-    if (!wrong.empty()) return "source " + wrong;
+    std::span<const uint8_t> source;
+    if (!Take(job.Get("source"), source)) return "source does not fit";
     const Napi::Value element = job.Get("element");
     const bool is_eight_bit =
         element.IsString() && element.As<Napi::String>().Utf8Value() == "F8_E4M3";
@@ -90,32 +88,30 @@ class JobsTask : public Promised {
     if (!coding.IsValid() || !(may_have_form || coding.form.IsPlain())) return "form does not fit";
     const size_t bytes = request_.rows * (coding.RowBytes() + coding.ScaleBytes()) +
                          coding.form.TensorScaleCount() * sizeof(float);
-    const bool fits = is_eight_bit ? ReadScaling(job.Get("scaling"), source) : source.size == bytes;
+    const bool fits = is_eight_bit ? ReadScaling(job.Get("scaling"), source) : source.size() == bytes;
     if (!fits) return "source has not rows * columns elements";
-    request_.source = source.data;
-    Keep(array, source);
-    std::vector<Bytes> taken = {source};
-    const std::string weightless = ReadImportance(job.Get("importance"), taken);
+    request_.source = source.data();
+    const std::string weightless = ReadImportance(job.Get("importance"));
     if (!weightless.empty()) return "importance " + weightless;
-    const std::string gram_error = ReadGram(Fields(job), taken);
+    const std::string gram_error = ReadGram(Fields(job));
     if (!gram_error.empty()) return "moments " + gram_error;
-    const std::string head_error = ReadHeadGram(job.Get("headGram"), taken);
+    const std::string head_error = ReadHeadGram(job.Get("headGram"));
     if (!head_error.empty()) return "headGram " + head_error;
-    const std::string factor_error = ReadChannelFactors(job.Get("channelFactors"), taken);
+    const std::string factor_error = ReadChannelFactors(job.Get("channelFactors"));
     if (!factor_error.empty()) return "channelFactors " + factor_error;
-    return ReadTargets(job.Get("targets"), taken);
+    return ReadTargets(job.Get("targets"));
   }
 
  private:
   // The factors of the blocks follow the numbers; without scaling there are none.
-  bool ReadScaling(const Napi::Value& value, const Bytes& source) {
+  bool ReadScaling(const Napi::Value& value, std::span<const uint8_t> source) {
     const size_t numbers = request_.rows * request_.columns;
     FactorGrid& grid = request_.grid;
     if (value.IsUndefined()) {
       grid = {request_.rows, request_.columns, 1, {1.0f}};
-      return source.size == numbers && !request_.form.is_transposed;
+      return source.size() == numbers && !request_.form.is_transposed;
     }
-    if (!value.IsObject() || source.size <= numbers) return false;
+    if (!value.IsObject() || source.size() <= numbers) return false;
     const auto scaling = value.As<Napi::Object>();
     Fields fields(value);
     const FactorType type = ReadFactorType(fields);
@@ -128,95 +124,70 @@ class JobsTask : public Promised {
     // As they are stored.
     const size_t rows = request_.form.is_transposed ? request_.columns : request_.rows;
     grid.across = (numbers / rows + grid.columns - 1) / grid.columns;
-    const size_t count = (source.size - numbers) / FactorBytes(type);
+    const size_t count = (source.size() - numbers) / FactorBytes(type);
     const size_t last = (request_.grid_row + rows - 1) / grid.rows;
-    if (count * FactorBytes(type) != source.size - numbers) return false;
+    if (count * FactorBytes(type) != source.size() - numbers) return false;
     if (count % grid.across != 0 || last >= count / grid.across) return false;
     grid.factors.resize(count);
-    ReadGrid(kernels_, type, source.data + numbers, grid);
+    ReadGrid(kernels_, type, source.data() + numbers, grid);
     return true;
   }
 
-  std::string ReadImportance(const Napi::Value& value, std::vector<Bytes>& taken) {
+  std::string ReadImportance(const Napi::Value& value) {
     if (value.IsUndefined()) return "";
-    Bytes importance = {};
-    const std::string wrong = ReadMemory(value, napi_float32_array, importance);
-    if (!wrong.empty()) return wrong;
-    if (importance.size != request_.columns * sizeof(float)) return "has not one value per column";
+    if (!Take(value, request_.columns, request_.importance)) return "does not fit";
     if (request_.columns > kWeightedColumnsMax) return "is too long";
-    const auto* values = reinterpret_cast<const float*>(importance.data);
-    if (!AreImportance(values, request_.columns)) return "is negative or not finite";
-    request_.importance = values;
-    taken.push_back(importance);
-    Keep(value, importance);
-    return "";
+    return AreImportance(request_.importance, request_.columns) ? "" : "is negative or not finite";
   }
 
   // Whatever their values, the blocks stay valid.
-  std::string ReadGram(Fields job, std::vector<Bytes>& taken) {
+  std::string ReadGram(Fields job) {
     const Napi::Value value = job.Get("moments");
     if (value.IsUndefined()) return "";
-    Bytes gram = {};
-    const std::string wrong = ReadBytes(value, gram);
-    if (!wrong.empty()) return wrong;
     if (request_.columns > kWeightedColumnsMax) return "is too long";
     request_.gram_span = job.Has("gramSpan") ? job.CountOrZero("gramSpan") : GramSpan(request_.columns);
     if (!IsGramSpan(request_.gram_span)) return "has an invalid span";
-    if (gram.size != GramBytes(request_.columns, request_.gram_span)) return "has a wrong length";
-    request_.gram = gram.data;
-    taken.push_back(gram);
-    Keep(value, gram);
-    return "";
+    const size_t bytes = GramBytes(request_.columns, request_.gram_span);
+    return Take(value, bytes, request_.gram) ? "" : "does not fit";
   }
 
-  std::string ReadHeadGram(const Napi::Value& value, std::vector<Bytes>& taken) {
+  std::string ReadHeadGram(const Napi::Value& value) {
     if (value.IsUndefined()) return "";
     Fields fields(value);
     const size_t width = fields.Integer("width", kHeadWidthMax);
     request_.head_row = fields.Integer("firstRow", kElementsMax);
     if (!fields.fits || width == 0) return "has no valid width or first row";
-    const Napi::Value array = fields.Get("values");
-    Bytes squares = {};
-    const std::string wrong = ReadBytes(array, squares);
-    if (!wrong.empty()) return wrong;
-    if (squares.size < 2 * (request_.head_row + request_.rows) * width) return "is too short";
-    request_.head_gram = {squares.data, width};
-    taken.push_back(squares);
-    Keep(array, squares);
+    std::span<const uint8_t> squares;
+    if (!Take(fields.Get("values"), squares)) return "does not fit";
+    if (squares.size() < 2 * (request_.head_row + request_.rows) * width) return "is too short";
+    request_.head_gram = {squares.data(), width};
     return "";
   }
 
-  std::string ReadChannelFactors(const Napi::Value& value, std::vector<Bytes>& taken) {
+  std::string ReadChannelFactors(const Napi::Value& value) {
     if (value.IsUndefined()) return "";
-    Bytes factors = {};
-    const std::string wrong = ReadMemory(value, napi_float32_array, factors);
-    if (!wrong.empty()) return wrong;
     const size_t count = request_.columns + request_.rows;
-    if (factors.size != count * sizeof(float)) return "has not one value per column and row";
-    const auto* values = reinterpret_cast<const float*>(factors.data);
-    for (size_t i = 0; i < count; ++i) {
-      if (!(values[i] >= FLT_MIN && values[i] <= FLT_MAX)) return "is not positive and finite";
+    if (!Take(value, count, request_.channel_factors)) return "does not fit";
+    for (const float factor : std::span(request_.channel_factors, count)) {
+      if (!(factor >= FLT_MIN && factor <= FLT_MAX)) return "is not positive and finite";
     }
-    request_.channel_factors = values;
-    taken.push_back(factors);
-    Keep(value, factors);
     return "";
   }
 
-  std::string ReadTargets(const Napi::Value& value, std::vector<Bytes>& taken) {
+  std::string ReadTargets(const Napi::Value& value) {
     if (!value.IsArray()) return "targets is no array";
     const auto list = value.As<Napi::Array>();
     const uint32_t count = list.Length();
     if (count < 1 || count > kTargetsMax) return "targets has a wrong length";
     for (uint32_t i = 0; i < count; ++i) {
       const Napi::Value entry = list.Get(i);
-      const std::string wrong = ReadTarget(entry, taken);
+      const std::string wrong = ReadTarget(entry);
       if (!wrong.empty()) return "targets[" + std::to_string(i) + "] " + wrong;
     }
     return "";
   }
 
-  std::string ReadTarget(const Napi::Value& value, std::vector<Bytes>& taken) {
+  std::string ReadTarget(const Napi::Value& value) {
     if (!value.IsObject()) return "is no object";
     const auto entry = value.As<Napi::Object>();
     size_t id = 0;
@@ -233,29 +204,18 @@ class JobsTask : public Promised {
     if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
     target.keeps_grid = Fields(value).Flag("keepsGrid");
     if (target.keeps_grid && target.format != kQ4_0) return "type cannot keep a grid";
-    Bytes into = {};
-    const Napi::Value array = entry.Get("into");
-    const std::string wrong = ReadBytes(array, into);
-    if (!wrong.empty()) return "into " + wrong;
     const Format& format = kFormats[target.format];
     if (request_.columns % format.block_elements != 0) return "type does not divide the columns";
     const size_t blocks = request_.rows * (request_.columns / format.block_elements);
-    if (into.size != blocks * format.block_bytes) return "into has a wrong length";
-    for (const Bytes& other : taken) {
-      if (Overlap(into, other)) return "into overlaps another buffer of the job";
-    }
-    taken.push_back(into);
-    target.into = into.data;
+    if (!Take(entry.Get("into"), blocks * format.block_bytes, target.into)) return "into does not fit";
     request_.targets.push_back(target);
-    Keep(array, into);
     return "";
   }
 };
 
 class QuantizeTask : public JobsTask {
  public:
-  QuantizeTask(Napi::Env env, const Kernels& kernels, const DigestCodes& codes)
-      : JobsTask(env, kernels), codes_(codes) {}
+  QuantizeTask(Napi::Env env, const Kernels& kernels) : JobsTask(env, kernels) {}
 
   std::string Read(const Napi::Value& argument) { return ReadJob(argument); }
 
@@ -264,7 +224,7 @@ class QuantizeTask : public JobsTask {
     const CpuStopwatch running;
     worker.urgent_seconds = 0;
     ElseUrgent between(worker);
-    reply_ = RunQuantize(kernels_, codes_, request_, worker.memory, stop, &between);
+    reply_ = RunQuantize(kernels_, request_, worker.memory, stop, &between);
     const double seconds = running.Seconds() - worker.urgent_seconds;
     spent.hash = seconds * reply_.hash_share;
     spent.digest = spent.hash;
@@ -313,7 +273,6 @@ class QuantizeTask : public JobsTask {
     return outcome == Outcome::kNoGridPoint ? "no-grid-point" : "scale-overflow";
   }
 
-  const DigestCodes codes_;
   QuantizeReply reply_;
 };
 

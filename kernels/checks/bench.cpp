@@ -166,22 +166,15 @@ void BenchCodebooks(const Options& options) {
 void BenchSha256(const Options& options, const Data& data) {
   printf("\nSHA-256, GB/s\n");
   if (LackingSha256() != nullptr) printf("%-8s left out: CPU\n", LackingSha256());
-  size_t count = 0;
-  const Sha256Code* codes = RunnableSha256(&count);
-  for (size_t i = 0; i < count; ++i) {
-    const double seconds = SecondsPerCall(options.smoke, [&] {
-      Sha256 state;
-      Sha256Start(state);
-      Sha256Update(codes[i], state, data.into.data(), data.into.size());
-    });
-    printf("%-8s %9.2f", codes[i].name, static_cast<double>(data.into.size()) / seconds / 1e9);
+  for (const Sha256Code& code : RunnableSha256()) {
+    const uint8_t* const bytes = data.into.data();
+    Sha256 first;
+    Sha256 second;
+    const double seconds =
+        SecondsPerCall(options.smoke, [&] { Sha256Update(first, bytes, data.into.size(), code); });
+    printf("%-8s %9.2f", code.name, static_cast<double>(data.into.size()) / seconds / 1e9);
     const double both = SecondsPerCall(options.smoke, [&] {
-      Sha256 first;
-      Sha256 second;
-      Sha256Start(first);
-      Sha256Start(second);
-      const uint8_t* bytes = data.into.data();
-      Sha256UpdateTwo(codes[i], first, bytes, second, bytes, data.into.size());
+      Sha256UpdateTwo(first, bytes, second, bytes, data.into.size(), code);
     });
     printf("%9.2f for two messages\n", 2.0 * static_cast<double>(data.into.size()) / both / 1e9);
   }

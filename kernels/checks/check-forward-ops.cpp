@@ -219,9 +219,8 @@ void CheckExactFma() {
 
 void PrintHashes() {
   for (uint32_t i = 0; ForwardOperation(i) != nullptr; ++i) {
-    char hash[2 * kSha256Bytes + 1];
-    HashForward(scalar::kForward, i, hash);
-    printf("    {\"%s\",\n     \"%s\"},\n", ForwardOperation(i), hash);
+    const std::string hash = HashForward(scalar::kForward, i);
+    printf("    {\"%s\",\n     \"%s\"},\n", ForwardOperation(i), hash.c_str());
   }
 }
 

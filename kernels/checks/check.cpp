@@ -126,52 +126,42 @@ void CheckElements(const Kernels& kernels) {
 
 // Two states that start at different offsets, both resuming where they were split.
 void CheckSha256Two(const Sha256Code& code, const std::vector<uint8_t>& message, size_t cut,
-                    const uint8_t expected[kSha256Bytes]) {
+                    const Digest& expected) {
   Sha256 whole;
   Sha256 part;
   Sha256 plain;
-  uint8_t digest[kSha256Bytes];
-  uint8_t of_part[kSha256Bytes];
-  for (Sha256* state : {&whole, &part, &plain}) Sha256Start(*state);
   const size_t first = cut / 3;
   const uint8_t* bytes = message.data();
-  Sha256Update(code, whole, bytes, first);
-  Sha256UpdateTwo(code, whole, bytes + first, part, bytes + first, cut - first);
-  Sha256UpdateTwo(code, part, bytes + cut, whole, bytes + cut, message.size() - cut);
-  Sha256Update(code, plain, bytes + first, message.size() - first);
-  Sha256Finish(code, whole, digest);
-  if (memcmp(digest, expected, sizeof digest) != 0) Fail("SHA-256 of two differs", code.name);
-  Sha256Finish(code, part, digest);
-  Sha256Finish(code, plain, of_part);
-  if (memcmp(digest, of_part, sizeof digest) != 0) Fail("SHA-256 of two differs", code.name);
+  Sha256Update(whole, bytes, first, code);
+  Sha256UpdateTwo(whole, bytes + first, part, bytes + first, cut - first, code);
+  Sha256UpdateTwo(part, bytes + cut, whole, bytes + cut, message.size() - cut, code);
+  Sha256Update(plain, bytes + first, message.size() - first, code);
+  if (Sha256Finish(whole, code) != expected || Sha256Finish(part, code) != Sha256Finish(plain, code)) {
+    Fail("SHA-256 of two differs", code.name);
+  }
 }
 
 // Any split of a message gives the digest of the whole, also through an exported state, also when
 // the implementations alternate.
 void CheckSha256() {
-  size_t count = 0;
-  const Sha256Code* codes = RunnableSha256(&count);
+  const auto codes = RunnableSha256();
+  const Sha256Code scalar = {"scalar", Sha256CompressScalar};
   std::vector<uint8_t> message(1000);
   for (size_t i = 0; i < message.size(); ++i) message[i] = static_cast<uint8_t>(i * i >> 3);
+  Sha256 whole;
+  Sha256Update(whole, message.data(), message.size(), scalar);
+  const Digest expected = Sha256Finish(whole, scalar);
   for (size_t cut = 0; cut <= message.size(); ++cut) {
-    Sha256 whole;
-    uint8_t expected[kSha256Bytes];
-    Sha256Start(whole);
-    Sha256Update({"scalar", Sha256CompressScalar}, whole, message.data(), message.size());
-    Sha256Finish({"scalar", Sha256CompressScalar}, whole, expected);
-    for (size_t i = 0; i < count; ++i) {
+    for (size_t i = 0; i < codes.size(); ++i) {
       Sha256 first;
-      Sha256Start(first);
-      Sha256Update(codes[i], first, message.data(), cut);
+      Sha256Update(first, message.data(), cut, codes[i]);
       uint8_t exported[kSha256StateBytes];
       Sha256Export(first, exported);
       Sha256 second;
       if (!Sha256Import(exported, second)) Fail("SHA-256 state is refused", codes[i].name);
-      const Sha256Code& other = codes[(i + 1) % count];
-      Sha256Update(other, second, message.data() + cut, message.size() - cut);
-      uint8_t digest[kSha256Bytes];
-      Sha256Finish(other, second, digest);
-      if (memcmp(digest, expected, sizeof digest) != 0) Fail("SHA-256 differs", codes[i].name);
+      const Sha256Code& other = codes[(i + 1) % codes.size()];
+      Sha256Update(second, message.data() + cut, message.size() - cut, other);
+      if (Sha256Finish(second, other) != expected) Fail("SHA-256 differs", codes[i].name);
       CheckSha256Two(codes[i], message, cut, expected);
     }
   }
@@ -185,33 +175,26 @@ void CheckSha256() {
 // implementations alternate; and a lane is CRC-32C: RFC 3720, appendix B.4, of 32 zeros and of the
 // bytes 0 to 31.
 void CheckChecksum() {
-  size_t count = 0;
-  const ChecksumCode* codes = RunnableChecksums(&count);
+  const auto codes = RunnableChecksums();
+  const size_t count = codes.size();
   std::vector<uint8_t> bytes(128);
   for (size_t i = 0; i < bytes.size(); ++i) {
     const size_t own = i / 32 * 8 + i % 8;
     bytes[i] = i / 8 % 4 == 1 ? static_cast<uint8_t>(own) : 0;
   }
-  const uint8_t expected[kChecksumBytes] = {0xAA, 0x36, 0x91, 0x8A, 0x4E, 0x79, 0xDD, 0x46,
-                                            0xAA, 0x36, 0x91, 0x8A, 0xAA, 0x36, 0x91, 0x8A};
+  const Sum expected = {0xAA, 0x36, 0x91, 0x8A, 0x4E, 0x79, 0xDD, 0x46,
+                        0xAA, 0x36, 0x91, 0x8A, 0xAA, 0x36, 0x91, 0x8A};
   for (size_t end = 0; end <= bytes.size(); ++end) {
     Checksum whole;
-    uint8_t of_whole[kChecksumBytes];
-    ChecksumStart(whole);
-    ChecksumUpdate({"scalar", ChecksumBlocksScalar}, whole, bytes.data(), end);
-    ChecksumFinish(whole, of_whole);
-    if (end == bytes.size() && memcmp(of_whole, expected, sizeof expected) != 0) {
-      Fail("the checksum is not CRC-32C", "scalar");
-    }
+    ChecksumUpdate(whole, bytes.data(), end, {"scalar", ChecksumBlocksScalar});
+    const Sum of_whole = ChecksumFinish(whole);
+    if (end == bytes.size() && of_whole != expected) Fail("the checksum is not CRC-32C", "scalar");
     for (size_t i = 0; i < count * (end + 1); ++i) {
       const size_t cut = i / count;
       Checksum state;
-      uint8_t sum[kChecksumBytes];
-      ChecksumStart(state);
-      ChecksumUpdate(codes[i % count], state, bytes.data(), cut);
-      ChecksumUpdate(codes[(i + 1) % count], state, bytes.data() + cut, end - cut);
-      ChecksumFinish(state, sum);
-      if (memcmp(sum, of_whole, sizeof sum) != 0) Fail("checksum differs", codes[i % count].name);
+      ChecksumUpdate(state, bytes.data(), cut, codes[i % count]);
+      ChecksumUpdate(state, bytes.data() + cut, end - cut, codes[(i + 1) % count]);
+      if (ChecksumFinish(state) != of_whole) Fail("checksum differs", codes[i % count].name);
     }
   }
 }
@@ -225,8 +208,6 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   std::vector<float> importance(columns);
   FillImportance(1, 1, columns, importance.data());
   const float* const weights = weighted ? importance.data() : nullptr;
-  size_t count = 0;
-  const DigestCodes codes = {*RunnableSha256(&count), *RunnableChecksums(&count)};
   JobMemory memory;
   std::atomic<bool> stop{false};
   std::vector<std::vector<uint8_t>> blocks(kFormatCount);
@@ -238,7 +219,7 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
     blocks[format].resize(BytesOf(format, values.size()));
     request.targets.push_back({format, blocks[format].data()});
   }
-  if (RunQuantize(kernels, codes, request, memory, stop).outcome != Outcome::kDone) {
+  if (RunQuantize(kernels, request, memory, stop).outcome != Outcome::kDone) {
     Fail("a good job fails", kernels.isa);
   }
   for (const Target& target : request.targets) {
@@ -251,7 +232,7 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   // Too large for a half, but its square fits a float: the row's other blocks stay valid.
   const float huge = 1e10f;
   memcpy(source.data() + 1 + (columns + 70) * 4, &huge, 4);
-  QuantizeReply reply = RunQuantize(kernels, codes, request, memory, stop);
+  QuantizeReply reply = RunQuantize(kernels, request, memory, stop);
   // F16 cannot hold the element itself; larger blocks that hold it begin earlier. A codebook may
   // have no entry for it.
   const Format& culprit = kFormats[request.targets[reply.target].format];
@@ -261,39 +242,33 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   }
   const uint32_t nan = 0x7FC00000;
   memcpy(source.data() + 1 + (2 * columns + 5) * 4, &nan, 4);
-  reply = RunQuantize(kernels, codes, request, memory, stop);
+  reply = RunQuantize(kernels, request, memory, stop);
   if (reply.outcome != Outcome::kSourceNotFinite || reply.row != 2 || reply.column != 5) {
     Fail("a NaN is not found", kernels.isa);
   }
 }
 
-void PrintHash(const char* name, bool weighted, const char* hash) {
-  printf("    {\"%s\", %s,\n     \"%s\"},\n", name, weighted ? "true" : "false", hash);
+void PrintHash(const char* name, bool weighted, const std::string& hash) {
+  printf("    {\"%s\", %s,\n     \"%s\"},\n", name, weighted ? "true" : "false", hash.c_str());
 }
 
 void PrintHashes() {
-  char hash[2 * kSha256Bytes + 1];
   for (uint32_t format = 0; format < kFormatCount; ++format) {
     const Quantizer& quantizer = scalar::kKernels.make[format];
     for (const bool weighted : {false, true}) {
       if ((weighted ? quantizer.weighted : quantizer.plain) == nullptr) continue;
-      HashKernel(scalar::kKernels, format, weighted, hash);
-      PrintHash(kFormats[format].name, weighted, hash);
+      PrintHash(kFormats[format].name, weighted, HashKernel(scalar::kKernels, format, weighted));
     }
   }
-  HashFarValues(scalar::kKernels, hash);
-  PrintHash(kFarValues, true, hash);
-  HashRefined(scalar::kKernels, hash);
-  PrintHash(kRefined, true, hash);
-  HashScaled(scalar::kKernels, hash);
-  PrintHash(kScaled, true, hash);
+  PrintHash(kFarValues, true, HashFarValues(scalar::kKernels));
+  PrintHash(kRefined, true, HashRefined(scalar::kKernels));
+  PrintHash(kScaled, true, HashScaled(scalar::kKernels));
 }
 
 void PrintFloatHashes() {
   for (uint32_t format = 0; format < kFormatCount; ++format) {
-    char hash[2 * kSha256Bytes + 1];
-    HashDequantizer(scalar::kKernels.dequantize[format], format, hash);
-    printf("    {\"%s\",\n     \"%s\"},\n", kFormats[format].name, hash);
+    const std::string hash = HashDequantizer(scalar::kKernels.dequantize[format], format);
+    printf("    {\"%s\",\n     \"%s\"},\n", kFormats[format].name, hash.c_str());
   }
 }
 

@@ -46,8 +46,8 @@ class ForwardSamples {
   }
 
   std::vector<float> Numbers(size_t count, const Spread& spread) {
-    std::vector<float> numbers(count);
-    for (float& number : numbers) number = Number(spread);
+    std::vector<float> numbers;
+    while (numbers.size() < count) numbers.push_back(Number(spread));
     return numbers;
   }
 

@@ -7,7 +7,7 @@
 
 #include "math/forward/statistics.h"
 #include "cpu/fp-environment.h"
-#include "contract/forward-digest.h"
+#include "contract/output-hash.h"
 #include "contract/forward-samples.h"
 #include "contract/sequence-self-test.h"
 
@@ -24,9 +24,9 @@ const Stored kStored[] = {
 #include "contract/forward-hashes.inc"
 };
 
-using Hash = void (*)(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest);
+using Hash = void (*)(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest);
 
-void HashExp(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashExp(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   const uint32_t kEdges[] = {0,          0x80000000, 0xC2AE0000, 0xC2AE0001, 0x42B00000,
                              0x42B00001, 0x7F800000, 0xFF800000, 1,          0x80000001};
   for (const uint32_t edge : kEdges) {
@@ -41,7 +41,7 @@ void HashExp(const ForwardKernels& kernels, ForwardSamples& samples, Digest& dig
 }
 
 template <Activation activation>
-void HashGate(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashGate(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
     for (const size_t count : kCounts) {
       Floats gate = samples.Numbers(count, spread);
@@ -52,7 +52,7 @@ void HashGate(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
   }
 }
 
-void HashNorm(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashNorm(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kRows = 5;
   constexpr size_t kGap = 2;
   for (const Spread& spread : {kUsual, kEven, kSubnormal, kHuge}) {
@@ -70,7 +70,7 @@ void HashNorm(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
   }
 }
 
-void HashRope(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashRope(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kHeads = 3;
   for (const size_t half : kCounts) {
     Floats row = samples.Numbers(kHeads * 2 * half, kUsual);
@@ -90,7 +90,7 @@ struct Shape {
   size_t ratio = 0;  // Of summaries, if there are any.
 };
 
-void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest,
+void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest,
               const Shape& shape, const Spread& spread, const Spread& of_values) {
   // Jobs of attention begin at multiples of this.
   constexpr size_t kQueries = 64;
@@ -116,7 +116,7 @@ void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
   digest.Add(queries);
 }
 
-void HashAttention(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashAttention(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   const auto hash = [&](const Shape& shape, const Spread& spread, const Spread& of_values) {
     HashHead(kernels, samples, digest, shape, spread, of_values);
   };
@@ -134,14 +134,14 @@ void HashAttention(const ForwardKernels& kernels, ForwardSamples& samples, Diges
   hash({150, 8, 75, 0.5f}, kBlunt, kUsual);
 }
 
-void HashSinks(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashSinks(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const float sink : {-100.0f, -1.5f, 0.25f, 3.0f, 100.0f}) {
     HashHead(kernels, samples, digest, {19, 6, 0, 0.5f, sink}, kBlunt, kUsual);
     HashHead(kernels, samples, digest, {67, 6, 3, 0.5f, sink}, kSharp, kUsual);
   }
 }
 
-void HashRoute(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashRoute(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr uint32_t kUsed[] = {1, 2, 5};
   for (const bool ties : {false, true}) {
     for (const size_t experts : {5, 16, 40, 128}) {
@@ -162,7 +162,7 @@ void HashRoute(const ForwardKernels& kernels, ForwardSamples& samples, Digest& d
   }
 }
 
-void HashElements(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashElements(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const size_t count : kCounts) {
     Floats sum = samples.Numbers(count, kUsual);
     const Floats other = samples.Numbers(count, kUsual);
@@ -177,7 +177,7 @@ void HashElements(const ForwardKernels& kernels, ForwardSamples& samples, Digest
   }
 }
 
-void HashSquares(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashSquares(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kTokens[] = {1, 4, 9};
   for (const Spread& spread : {kUsual, kSmall, kFinite}) {
     for (const size_t tokens : kTokens) {
@@ -197,7 +197,7 @@ void HashSquares(const ForwardKernels& kernels, ForwardSamples& samples, Digest&
   }
 }
 
-void HashLogSum(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashLogSum(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const float softcap : {0.0f, 30.0f}) {
     for (const size_t count : {1, 15, 255, 256}) {
       Floats logits = samples.Numbers(count, kAroundOne);
@@ -210,7 +210,7 @@ void HashLogSum(const ForwardKernels& kernels, ForwardSamples& samples, Digest& 
 }
 
 // Every matmul shape with whole tiles and a remainder.
-void HashMatmuls(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest,
+void HashMatmuls(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest,
                  const Spread& spread) {
   const MatmulKernel& matmuls = *kernels.float_matmul;
   for (const size_t tokens : {1, 3, 33}) {
@@ -233,12 +233,12 @@ void HashMatmuls(const ForwardKernels& kernels, ForwardSamples& samples, Digest&
   }
 }
 
-void HashMatmulF32(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashMatmulF32(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   HashMatmuls(kernels, samples, digest, kUsual);
   HashMatmuls(kernels, samples, digest, {40, 45});
 }
 
-void HashLimited(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashLimited(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const float limit : {1.5f, 10.0f}) {
     for (const size_t count : kCounts) {
       Floats gate = samples.Numbers(count, kAroundOne);
@@ -249,7 +249,7 @@ void HashLimited(const ForwardKernels& kernels, ForwardSamples& samples, Digest&
   }
 }
 
-void HashSitu(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashSitu(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
     Floats gate = samples.Numbers(70, spread);
     const Floats up = samples.Numbers(70, spread);
@@ -259,7 +259,7 @@ void HashSitu(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
 }
 
 template <Function... functions>
-void HashApply(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashApply(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const Function function : {functions...}) {
     for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
       Floats values = samples.Numbers(70, spread);
@@ -269,7 +269,7 @@ void HashApply(const ForwardKernels& kernels, ForwardSamples& samples, Digest& d
   }
 }
 
-void HashChoose(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashChoose(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kExperts = 40;
   for (const bool ties : {false, true}) {
     for (const size_t groups : {1, 4, 10}) {
@@ -290,7 +290,7 @@ void HashChoose(const ForwardKernels& kernels, ForwardSamples& samples, Digest& 
   }
 }
 
-void HashSinkhorn(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashSinkhorn(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const size_t streams : {1, 4, 7}) {
     for (const size_t iterations : {1, 2, 20}) {
       Floats matrix = samples.Numbers(streams * streams, kUsual);
@@ -300,7 +300,7 @@ void HashSinkhorn(const ForwardKernels& kernels, ForwardSamples& samples, Digest
   }
 }
 
-void HashDot(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashDot(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const size_t count : kCounts) {
     const Floats left = samples.Numbers(count, kEven);
     const Floats right = samples.Numbers(count, kEven);
@@ -309,7 +309,7 @@ void HashDot(const ForwardKernels& kernels, ForwardSamples& samples, Digest& dig
   }
 }
 
-void HashPool(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashPool(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const size_t count : {1, 8}) {
     for (const size_t columns : kCounts) {
       const Floats numbers = samples.Numbers(3 * count * columns, kUsual);
@@ -325,14 +325,14 @@ void HashPool(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
   }
 }
 
-void HashSummaries(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashSummaries(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const size_t ratio : {2, 4, 65}) {
     HashHead(kernels, samples, digest, {19, 33, 0, 0.5f, 0.25f, ratio}, kBlunt, kUsual);
     HashHead(kernels, samples, digest, {70, 6, 3, 0.5f, -1.5f, ratio}, kSharp, kUsual);
   }
 }
 
-void HashDecode(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashDecode(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kBlocks = 16;
   uint8_t codes[256];
   for (size_t i = 0; i < sizeof codes; ++i) codes[i] = static_cast<uint8_t>(i);
@@ -407,24 +407,20 @@ const char* ForwardOperation(uint32_t operation) {
   return operation < kOperationCount ? kOperations[operation].name : nullptr;
 }
 
-void HashForward(const ForwardKernels& kernels, uint32_t operation,
-                 char hash[2 * kSha256Bytes + 1]) {
+std::string HashForward(const ForwardKernels& kernels, uint32_t operation) {
   const FpEnvironment controlled;
   ForwardSamples samples(operation);
-  Digest digest;
+  OutputHash digest;
   kOperations[operation].hash(kernels, samples, digest);
-  digest.Finish(hash);
+  return digest.Hex();
 }
 
 const char* RunForwardSelfTest(const ForwardKernels& kernels) {
   for (uint32_t i = 0; i < kOperationCount; ++i) {
-    char hash[2 * kSha256Bytes + 1];
-    HashForward(kernels, i, hash);
+    const std::string hash = HashForward(kernels, i);
     bool holds = false;
     for (const Stored& stored : kStored) {
-      if (strcmp(stored.operation, kOperations[i].name) == 0) {
-        holds = strcmp(stored.hash, hash) == 0;
-      }
+      if (strcmp(stored.operation, kOperations[i].name) == 0) holds = hash == stored.hash;
     }
     if (!holds) return kOperations[i].name;
   }

@@ -4,17 +4,17 @@
 #ifndef QUANTD_CONTRACT_FORWARD_SELF_TEST_H_
 #define QUANTD_CONTRACT_FORWARD_SELF_TEST_H_
 
+#include <string>
+
 #include "math/forward/forward.h"
-#include "hash/sha256.h"
 
 namespace quantd {
 
 // The name of an operation; null after the last.
 const char* ForwardOperation(uint32_t operation);
 
-// SHA-256 of an operation's output for its samples: a NUL-terminated hex string.
-void HashForward(const ForwardKernels& kernels, uint32_t operation,
-                 char hash[2 * kSha256Bytes + 1]);
+// SHA-256 of an operation's output for its samples, in hex.
+std::string HashForward(const ForwardKernels& kernels, uint32_t operation);
 
 // Null when every operation of the table gives what is stored; otherwise the name of the first
 // that does not.

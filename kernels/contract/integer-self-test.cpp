@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "contract/forward-digest.h"
+#include "contract/output-hash.h"
 #include "contract/forward-samples.h"
 #include "cpu/fp-environment.h"
 
@@ -45,7 +45,7 @@ std::vector<float> SampleRows(ForwardSamples& samples, size_t rows, size_t colum
   return numbers;
 }
 
-void HashMatmuls(const IntegerMatmuls& kernels, ForwardSamples& samples, Digest& digest) {
+void HashMatmuls(const IntegerMatmuls& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const Shape& shape : kMatmulShapes) {
     const std::vector<float> x = SampleRows(samples, shape.tokens, shape.columns);
     std::vector<const float*> inputs;
@@ -67,7 +67,7 @@ void HashMatmuls(const IntegerMatmuls& kernels, ForwardSamples& samples, Digest&
   }
 }
 
-void HashGram(const IntegerMatmuls& kernels, ForwardSamples& samples, Digest& digest) {
+void HashGram(const IntegerMatmuls& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const Shape& shape : kGramShapes) {
     const std::vector<float> x = SampleRows(samples, shape.tokens, shape.columns);
     const std::vector<float> factors = samples.Numbers(shape.tokens, kUsual);
@@ -92,11 +92,9 @@ const char* RunIntegerSelfTest(const IntegerKernels& kernels) {
   for (const IntegerMatmuls* precision : {&kernels.i8, &kernels.i16}) {
     for (const auto operation : {HashMatmuls, HashGram}) {
       ForwardSamples samples(0);
-      Digest digest;
+      OutputHash digest;
       operation(*precision, samples, digest);
-      char hash[2 * kSha256Bytes + 1];
-      digest.Finish(hash);
-      if (strcmp(hash, stored->hash) != 0) return stored->operation;
+      if (digest.Hex() != stored->hash) return stored->operation;
       ++stored;
     }
   }

@@ -8,6 +8,7 @@
 #include "cpu/forward/forward-dispatch.h"
 #include "contract/forward-self-test.h"
 #include "contract/integer-self-test.h"
+#include "contract/output-hash.h"
 #include "cpu/job.h"
 #include "math/refine/keep-grid.h"
 #include "math/simd/rounding.h"
@@ -42,18 +43,16 @@ const StoredFloats kStoredFloats[] = {
 #include "contract/self-test-float-hashes.inc"
 };
 
-bool IsStored(const char* format, bool weighted, const char* hash) {
+bool IsStored(const char* format, bool weighted, const std::string& hash) {
   for (const Stored& stored : kStored) {
-    if (stored.weighted == weighted && strcmp(stored.format, format) == 0) {
-      return strcmp(stored.hash, hash) == 0;
-    }
+    if (stored.weighted == weighted && strcmp(stored.format, format) == 0) return hash == stored.hash;
   }
   return false;
 }
 
-bool AreStoredFloats(const char* format, const char* hash) {
+bool AreStoredFloats(const char* format, const std::string& hash) {
   for (const StoredFloats& stored : kStoredFloats) {
-    if (strcmp(stored.format, format) == 0) return strcmp(stored.hash, hash) == 0;
+    if (strcmp(stored.format, format) == 0) return hash == stored.hash;
   }
   return false;
 }
@@ -63,24 +62,10 @@ const char kMessage[] = "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnop
 const char kMessageHash[] = "248d6a61d20638b8e5c026930c3e6039a33ce45964ff2167f6ecedd419db06c1";
 const char kEmptyHash[] = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-void WriteHex(const uint8_t digest[kSha256Bytes], char hash[2 * kSha256Bytes + 1]) {
-  const char digits[] = "0123456789abcdef";
-  for (size_t i = 0; i < kSha256Bytes; ++i) {
-    hash[2 * i] = digits[digest[i] >> 4];
-    hash[2 * i + 1] = digits[digest[i] & 15];
-  }
-  hash[2 * kSha256Bytes] = '\0';
-}
-
 bool HashesTo(const Sha256Code& code, const char* message, const char* expected) {
-  Sha256 state;
-  uint8_t digest[kSha256Bytes];
-  char hash[2 * kSha256Bytes + 1];
-  Sha256Start(state);
-  Sha256Update(code, state, reinterpret_cast<const uint8_t*>(message), strlen(message));
-  Sha256Finish(code, state, digest);
-  WriteHex(digest, hash);
-  return strcmp(hash, expected) == 0;
+  OutputHash hash(code);
+  hash.Add(message, strlen(message));
+  return hash.Hex() == expected;
 }
 
 // Invalid blocks fail their job and nobody reads them: the sign of the NaN in one depends on the
@@ -95,8 +80,8 @@ void ClearBadBlocks(const Kernels& kernels, uint32_t format, uint8_t* blocks, si
 }
 
 // Adds the kernel's output for a row: the number of elements, then their blocks.
-void HashRow(const Kernels& kernels, const Sha256Code& code, Sha256& state, uint32_t format,
-             const float* values, const float* importance) {
+void HashRow(const Kernels& kernels, OutputHash& hash, uint32_t format, const float* values,
+             const float* importance) {
   uint8_t blocks[kBytesMax];
   const QuantizeRows make = FindQuantizer(kernels, format, importance != nullptr);
   const size_t made = make(values, 1, kColumns, importance, blocks);
@@ -105,10 +90,10 @@ void HashRow(const Kernels& kernels, const Sha256Code& code, Sha256& state, uint
   if (made < kColumns) {
     uint8_t count[2];
     StoreU16(count, static_cast<uint16_t>(made));
-    Sha256Update(code, state, count, sizeof count);
+    hash.Add(count, sizeof count);
   }
   const Format& row = kFormats[format];
-  Sha256Update(code, state, blocks, made / row.block_elements * row.block_bytes);
+  hash.Add(blocks, made / row.block_elements * row.block_bytes);
 }
 
 constexpr size_t kRows = 2;
@@ -128,31 +113,24 @@ std::vector<uint8_t> SampleGram() {
 
 }  // namespace
 
-void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
-                char hash[2 * kSha256Bytes + 1]) {
+std::string HashKernel(const Kernels& kernels, uint32_t format, bool weighted) {
   const FpEnvironment controlled;
-  const Sha256Code code = {"scalar", Sha256CompressScalar};
-  Sha256 state;
-  Sha256Start(state);
+  OutputHash hash;
   for (uint32_t kind = 0; kind < kSampleKinds; ++kind) {
     float values[kColumns];
     FillSample(kind, 1, kColumns, values);
     for (uint32_t i = 0; i < (weighted ? kImportancesPerRow : 1); ++i) {
       float importance[kColumns];
       FillImportance(kImportancesPerRow * kind + i, 1, kColumns, importance);
-      HashRow(kernels, code, state, format, values, weighted ? importance : nullptr);
+      HashRow(kernels, hash, format, values, weighted ? importance : nullptr);
     }
   }
-  uint8_t digest[kSha256Bytes];
-  Sha256Finish(code, state, digest);
-  WriteHex(digest, hash);
+  return hash.Hex();
 }
 
-void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+std::string HashFarValues(const Kernels& kernels) {
   const FpEnvironment controlled;
-  const Sha256Code code = {"scalar", Sha256CompressScalar};
-  Sha256 state;
-  Sha256Start(state);
+  OutputHash hash;
   for (const uint32_t kind : {kBellSample, kNegativeSample}) {
     for (int power = 24; power <= 48; power += 8) {
       float values[kColumns];
@@ -164,24 +142,20 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
         importance[i] = 0.0f;
       }
       for (const uint32_t format : {kQ4_1, kQ5_1, kQ2_K, kQ4_K, kQ5_K}) {
-        HashRow(kernels, code, state, format, values, importance);
+        HashRow(kernels, hash, format, values, importance);
       }
     }
   }
-  uint8_t digest[kSha256Bytes];
-  Sha256Finish(code, state, digest);
-  WriteHex(digest, hash);
+  return hash.Hex();
 }
 
-void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+std::string HashRefined(const Kernels& kernels) {
   const FpEnvironment controlled;
   const std::vector<float> ones(kWidth, 1.0f);
   const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
   FillSample(kBellSample, 1, kRows * kWidth, values);
-  const Sha256Code code = {"scalar", Sha256CompressScalar};
-  Sha256 state;
-  Sha256Start(state);
+  OutputHash hash;
   for (uint32_t format = 0; format < kFormatCount; ++format) {
     if (!IsRefinable(format)) continue;
     // IQ2 and the rough quantizers need importance.
@@ -195,27 +169,23 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
     RefineRows(kernels, *FindForward(kernels.isa),
                {format, kRows, kWidth, gram.data(), values, blocks}, memory, [] { return true; });
     const Format& row = kFormats[format];
-    Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
+    hash.Add(blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   }
-  uint8_t digest[kSha256Bytes];
-  Sha256Finish(code, state, digest);
-  WriteHex(digest, hash);
+  return hash.Hex();
 }
 
-void HashScaled(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+std::string HashScaled(const Kernels& kernels) {
   const FpEnvironment controlled;
   const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
   FillSample(kBellSample, 1, kRows * kWidth, values);
   float factors[kWidth];
   for (size_t c = 0; c < kWidth; ++c) factors[c] = 0.7f + 0.1f * static_cast<float>(c % 11);
-  const Sha256Code code = {"scalar", Sha256CompressScalar};
-  Sha256 state;
-  Sha256Start(state);
+  OutputHash hash;
   uint8_t blocks[kRows * kWidth];
   const auto add = [&](uint32_t format) {
     const Format& row = kFormats[format];
-    Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
+    hash.Add(blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   };
   for (const uint32_t format : {kIQ2_XXS, kIQ2_XS, kIQ2_S, kQ4_0}) {
     FindQuantizer(kernels, format, true)(values, kRows, kWidth, factors, blocks);
@@ -232,50 +202,36 @@ void HashScaled(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   }
   KeepGrid(values, kRows * kWidth, blocks);
   add(kQ4_0);
-  uint8_t digest[kSha256Bytes];
-  Sha256Finish(code, state, digest);
-  WriteHex(digest, hash);
+  return hash.Hex();
 }
 
-void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
-                     char hash[2 * kSha256Bytes + 1]) {
+std::string HashDequantizer(DequantizeBlocks dequantize, uint32_t format) {
   const FpEnvironment controlled;
   uint8_t blocks[kBytesMax];
   float values[kColumns];
   FillBlocks(format, 1, kColumns / kFormats[format].block_elements, blocks);
   dequantize(blocks, kColumns, values);
-  Sha256 state;
-  Sha256Start(state);
-  const Sha256Code code = {"scalar", Sha256CompressScalar};
-  Sha256Update(code, state, reinterpret_cast<const uint8_t*>(values), sizeof values);
-  uint8_t digest[kSha256Bytes];
-  Sha256Finish(code, state, digest);
-  WriteHex(digest, hash);
+  OutputHash hash;
+  hash.Add(values, kColumns);
+  return hash.Hex();
 }
 
 const char* RunSelfTest(const Kernels& kernels) {
-  size_t count = 0;
-  const Sha256Code* codes = RunnableSha256(&count);
-  for (size_t i = 0; i < count; ++i) {
-    if (!HashesTo(codes[i], kMessage, kMessageHash)) return codes[i].name;
-    if (!HashesTo(codes[i], "", kEmptyHash)) return codes[i].name;
+  for (const Sha256Code& code : RunnableSha256()) {
+    if (!HashesTo(code, kMessage, kMessageHash) || !HashesTo(code, "", kEmptyHash)) return code.name;
   }
   for (uint32_t format = 0; format < kFormatCount; ++format) {
     const Quantizer& quantizer = kernels.make[format];
     for (const bool weighted : {false, true}) {
       const QuantizeRows make = weighted ? quantizer.weighted : quantizer.plain;
       if (make == nullptr) continue;
-      char hash[2 * kSha256Bytes + 1];
-      HashKernel(kernels, format, weighted, hash);
+      const std::string hash = HashKernel(kernels, format, weighted);
       if (!IsStored(kFormats[format].name, weighted, hash)) return kFormats[format].name;
     }
   }
-  char far_values[2 * kSha256Bytes + 1];
-  HashFarValues(kernels, far_values);
-  if (!IsStored(kFarValues, true, far_values)) return kFarValues;
+  if (!IsStored(kFarValues, true, HashFarValues(kernels))) return kFarValues;
   for (uint32_t format = 0; format < kFormatCount; ++format) {
-    char hash[2 * kSha256Bytes + 1];
-    HashDequantizer(kernels.dequantize[format], format, hash);
+    const std::string hash = HashDequantizer(kernels.dequantize[format], format);
     if (!AreStoredFloats(kFormats[format].name, hash)) return kFormats[format].name;
   }
   const ForwardKernels* const forward = PickForward(kernels.isa);
@@ -283,11 +239,8 @@ const char* RunSelfTest(const Kernels& kernels) {
   const char* wrong = RunForwardSelfTest(*forward);
   if (wrong == nullptr) wrong = RunIntegerSelfTest(*forward->integers);
   if (wrong != nullptr) return wrong;
-  char refined[2 * kSha256Bytes + 1];
-  HashRefined(kernels, refined);
-  if (!IsStored(kRefined, true, refined)) return kRefined;
-  HashScaled(kernels, refined);
-  return IsStored(kScaled, true, refined) ? nullptr : kScaled;
+  if (!IsStored(kRefined, true, HashRefined(kernels))) return kRefined;
+  return IsStored(kScaled, true, HashScaled(kernels)) ? nullptr : kScaled;
 }
 
 }  // namespace quantd

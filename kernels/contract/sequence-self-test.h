@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "contract/forward-digest.h"
+#include "contract/output-hash.h"
 #include "contract/forward-samples.h"
 #include "math/forward/forward.h"
 
@@ -32,7 +32,7 @@ constexpr Spread kTiny = {62, 20};
 constexpr Spread kBlunt = {122, 6};
 constexpr Spread kSharp = {126, 6};
 
-void HashConvolve(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashConvolve(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kPositions = 6;
   for (const size_t taps : {1, 4, 8}) {
     for (const size_t columns : kCounts) {
@@ -44,7 +44,7 @@ void HashConvolve(const ForwardKernels& kernels, ForwardSamples& samples, Digest
   }
 }
 
-void HashDelta(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashDelta(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const float rate : {-0.03125f, -1.5f}) {
     // The widest has whole tiles, a vector and single columns in every instruction set.
     for (const size_t width : {1, 7, 37, 85}) {
@@ -60,7 +60,7 @@ void HashDelta(const ForwardKernels& kernels, ForwardSamples& samples, Digest& d
   }
 }
 
-void HashLinearConvolve(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashLinearConvolve(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kPositions = 9;
   for (const size_t taps : {1, 3, 7}) {
     for (const size_t columns : kCounts) {
@@ -76,7 +76,7 @@ void HashLinearConvolve(const ForwardKernels& kernels, ForwardSamples& samples, 
   }
 }
 
-void HashChannelDelta(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashChannelDelta(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   for (const size_t width : {1, 7, 37, 85}) {
     const size_t positions = width < 8 ? 30 : 4;
     const Floats queries = samples.Numbers(positions * (width + 1), kBlunt);
@@ -90,7 +90,7 @@ void HashChannelDelta(const ForwardKernels& kernels, ForwardSamples& samples, Di
   }
 }
 
-void HashScan(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashScan(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kPositions = 9;
   for (const size_t width : {1, 19}) {
     for (const size_t columns : {1, 7, 37, 85}) {
@@ -106,7 +106,7 @@ void HashScan(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
 }
 
 // With a sink for each position, and a table that is shorter than the chunk.
-void HashRelativeAttention(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+void HashRelativeAttention(const ForwardKernels& kernels, ForwardSamples& samples, OutputHash& digest) {
   constexpr size_t kHead = 6;
   constexpr size_t kRelative = 5;
   constexpr size_t kRows = 23;

@@ -4,7 +4,7 @@
 
 #include <deque>
 
-#include "contract/forward-digest.h"
+#include "contract/output-hash.h"
 #include "contract/sample-layers.h"
 #include "contract/samples.h"
 #include "cpu/fp-environment.h"
@@ -43,7 +43,7 @@ std::vector<float*> PointersTo(std::vector<std::vector<float>>& state) {
 }
 
 // Two chunks, and then one more that is added to their sums.
-void HashLayer(BackEnd& back_end, const LayerCase& of, Digest& digest) {
+void HashLayer(BackEnd& back_end, const LayerCase& of, OutputHash& digest) {
   const auto [layer, rounded] = MakeMixedLayer(of.precision, of.positions);
   std::vector<uint8_t> sums(SumsBytes(layer->spec));
   for (const size_t chunks : {2, 1}) {
@@ -93,7 +93,7 @@ class SampleJobs {
     return own.job;
   }
 
-  void Hash(BackEnd& back_end, Digest& digest) const {
+  void Hash(BackEnd& back_end, OutputHash& digest) const {
     std::vector<const QuantizeRequest*> jobs;
     for (const Memory& own : memory_) jobs.push_back(&own.job);
     const std::vector<bool> are_done = back_end.Refine(jobs, kNever);
@@ -115,7 +115,7 @@ class SampleJobs {
   std::map<std::pair<size_t, size_t>, std::vector<uint8_t>> grams_;
 };
 
-void HashJobs(BackEnd& back_end, uint32_t format, Digest& digest) {
+void HashJobs(BackEnd& back_end, uint32_t format, OutputHash& digest) {
   constexpr size_t kRun = kBlockElementsMax;
   SampleJobs jobs(format);
   // Two spans, with scaled channels. Where the format allows it, the last run is short.
@@ -153,16 +153,14 @@ std::vector<std::string> ListSuite() {
 
 std::string HashCase(BackEnd& back_end, const std::string& name) {
   const FpEnvironment controlled;
-  Digest digest;
+  OutputHash digest;
   for (const LayerCase& of : kLayers) {
     if (name == of.name) HashLayer(back_end, of, digest);
   }
   for (uint32_t format = 0; format < kFormatCount; ++format) {
     if (name == JobsName(format)) HashJobs(back_end, format, digest);
   }
-  char hash[2 * kSha256Bytes + 1];
-  digest.Finish(hash);
-  return hash;
+  return digest.Hex();
 }
 
 std::string FindStoredHash(const std::string& name) {

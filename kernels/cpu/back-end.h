@@ -24,12 +24,10 @@ class CpuBackEnd final : public BackEnd {
 
   std::vector<bool> Refine(std::span<const QuantizeRequest* const> jobs,
                            const std::atomic<bool>& stop) override {
-    size_t count = 0;
-    const DigestCodes codes = {*RunnableSha256(&count), *RunnableChecksums(&count)};
     JobMemory memory;
     std::vector<bool> are_done;
     for (const QuantizeRequest* job : jobs) {
-      are_done.push_back(RunQuantize(kernels_, codes, *job, memory, stop).outcome == Outcome::kDone);
+      are_done.push_back(RunQuantize(kernels_, *job, memory, stop).outcome == Outcome::kDone);
     }
     return are_done;
   }

@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#include <vector>
+
 #if defined(__x86_64__)
 #include <cpuid.h>
 #endif
@@ -123,46 +125,25 @@ const Sets& KernelSets() {
   return sets;
 }
 
-struct ShaCodes {
-  Sha256Code runnable[3] = {};
-  size_t count = 0;
-  const char* lacking = nullptr;
-  ShaCodes() {
+std::vector<Sha256Code> ListSha256() {
+  std::vector<Sha256Code> codes;
 #if defined(__x86_64__)
-    Offer({"sha-ni", Sha256CompressX86, Sha256CompressTwoX86}, Cpu().sha);
-#elif defined(__aarch64__)
-    Offer({"armv8", Sha256CompressArm}, Cpu().sha2);
+  // Unlike OpenSSL, it hashes two messages at once, which is nearly half as fast again.
+  if (!LackingSha256()) codes.push_back({"sha-ni", Sha256CompressX86, Sha256CompressTwoX86});
 #endif
-    // Most Intel desktops before 2021 have no SHA instructions.
-    if (HasOpenSslSha256()) runnable[count++] = {"openssl", Sha256CompressOpenSsl};
-    runnable[count++] = {"scalar", Sha256CompressScalar};
-  }
-  [[maybe_unused]] void Offer(const Sha256Code& code, bool supported) {
-    if (supported && !IsFeignedLack(code.name)) {
-      runnable[count++] = code;
-    } else {
-      lacking = code.name;
-    }
-  }
-};
+  if (HasOpenSslSha256()) codes.push_back({"openssl", Sha256CompressOpenSsl});
+  codes.push_back({"scalar", Sha256CompressScalar});
+  return codes;
+}
 
-struct CrcCodes {
-  ChecksumCode runnable[2] = {};
-  size_t count = 0;
-  CrcCodes() {
+std::vector<ChecksumCode> ListChecksums() {
+  std::vector<ChecksumCode> codes;
 #if defined(__x86_64__)
-    if (Cpu().crc && !IsFeignedLack("sse4.2")) runnable[count++] = {"sse4.2", ChecksumBlocksX86};
+  if (Cpu().crc && !IsFeignedLack("sse4.2")) codes.push_back({"sse4.2", ChecksumBlocksX86});
 #elif defined(__aarch64__)
-    if (Cpu().crc32 && !IsFeignedLack("crc")) {
-      runnable[count++] = {"crc", ChecksumBlocksArm};
-    }
+  if (Cpu().crc32 && !IsFeignedLack("crc")) codes.push_back({"crc", ChecksumBlocksArm});
 #endif
-    runnable[count++] = {"scalar", ChecksumBlocksScalar};
-  }
-};
-
-const ShaCodes& Sha256Codes() {
-  static const ShaCodes codes;
+  codes.push_back({"scalar", ChecksumBlocksScalar});
   return codes;
 }
 
@@ -193,18 +174,27 @@ bool CpuRuns(const char* set) {
 #endif
 }
 
-const Sha256Code* RunnableSha256(size_t* count) {
-  *count = Sha256Codes().count;
-  return Sha256Codes().runnable;
+// These lists are never destroyed, because threads may still hash when the process exits.
+std::span<const Sha256Code> RunnableSha256() {
+  static const auto& codes = *new std::vector(ListSha256());
+  return codes;
 }
 
-const ChecksumCode* RunnableChecksums(size_t* count) {
-  static const CrcCodes codes;
-  *count = codes.count;
-  return codes.runnable;
+std::span<const ChecksumCode> RunnableChecksums() {
+  static const auto& codes = *new std::vector(ListChecksums());
+  return codes;
 }
 
-const char* LackingSha256() { return Sha256Codes().lacking; }
+const Sha256Code& FastestSha256() { return RunnableSha256().front(); }
+
+const ChecksumCode& FastestChecksum() { return RunnableChecksums().front(); }
+
+const char* LackingSha256() {
+#if defined(__x86_64__)
+  if (!Cpu().sha || IsFeignedLack("sha-ni")) return "sha-ni";
+#endif
+  return nullptr;
+}
 
 void FeignCpuWithout(const char* sets) { feigned_lacks = sets == nullptr ? "" : sets; }
 

@@ -2,6 +2,8 @@
 #ifndef QUANTD_CPU_DISPATCH_H_
 #define QUANTD_CPU_DISPATCH_H_
 
+#include <span>
+
 #include "hash/crc32c.h"
 #include "math/kernels.h"
 #include "hash/sha256.h"
@@ -21,11 +23,11 @@ const Kernels* const* LackingKernels();
 // Whether this CPU runs code that was compiled for `set`, built or not.
 bool CpuRuns(const char* set);
 
-// Every SHA-256 implementation that this CPU supports, fastest first, `count` of them.
-const Sha256Code* RunnableSha256(size_t* count);
+// Every SHA-256 implementation that this CPU supports, fastest first.
+std::span<const Sha256Code> RunnableSha256();
 
 // The same for checksums.
-const ChecksumCode* RunnableChecksums(size_t* count);
+std::span<const ChecksumCode> RunnableChecksums();
 
 // The name of the SHA-256 implementation that was built and that this CPU does not support, or
 // null.

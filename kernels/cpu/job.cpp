@@ -66,37 +66,15 @@ Made FindMade(const Target& target, const Span& span) {
           blocks * format.block_bytes};
 }
 
-// What has been digested of each target.
-struct Digesting {
-  const DigestCodes& codes;
-  std::vector<Sha256> hashes;
-  std::vector<Checksum> sums;
-
-  Digesting(const DigestCodes& with, size_t targets) : codes(with), hashes(targets), sums(targets) {
-    for (Sha256& hash : hashes) Sha256Start(hash);
-    for (Checksum& sum : sums) ChecksumStart(sum);
-  }
-
-  void Finish(QuantizeReply& reply) {
-    reply.digests.resize(hashes.size());
-    reply.sums.resize(sums.size());
-    for (size_t t = 0; t < hashes.size(); ++t) {
-      Sha256Finish(codes.sha256, hashes[t], reply.digests[t].bytes);
-      ChecksumFinish(sums[t], reply.sums[t].bytes);
-    }
-  }
-};
-
-void SumSpan(const QuantizeRequest& request, const Span& span, Digesting& digesting) {
+void SumSpan(const QuantizeRequest& request, const Span& span, std::vector<Checksum>& sums) {
   for (size_t t = 0; t < request.targets.size(); ++t) {
     const Made made = FindMade(request.targets[t], span);
-    ChecksumUpdate(digesting.codes.checksum, digesting.sums[t], made.bytes, made.size);
+    ChecksumUpdate(sums[t], made.bytes, made.size);
   }
 }
 
 // Two targets at a time, which is faster than one after the other.
-void HashSpan(const Sha256Code& sha256, const QuantizeRequest& request, const Span& span,
-              std::vector<Sha256>& hashes) {
+void HashSpan(const QuantizeRequest& request, const Span& span, std::vector<Sha256>& hashes) {
   const size_t count = hashes.size();
   for (size_t t = 0; t < count; t += 2) {
     const Made first = FindMade(request.targets[t], span);
@@ -104,10 +82,10 @@ void HashSpan(const Sha256Code& sha256, const QuantizeRequest& request, const Sp
     if (t + 1 < count) {
       const Made second = FindMade(request.targets[t + 1], span);
       both = first.size < second.size ? first.size : second.size;
-      Sha256UpdateTwo(sha256, hashes[t], first.bytes, hashes[t + 1], second.bytes, both);
-      Sha256Update(sha256, hashes[t + 1], second.bytes + both, second.size - both);
+      Sha256UpdateTwo(hashes[t], first.bytes, hashes[t + 1], second.bytes, both);
+      Sha256Update(hashes[t + 1], second.bytes + both, second.size - both);
     }
-    Sha256Update(sha256, hashes[t], first.bytes + both, first.size - both);
+    Sha256Update(hashes[t], first.bytes + both, first.size - both);
   }
 }
 
@@ -212,8 +190,7 @@ size_t FindBadBlock(const Kernels& kernels, uint32_t index, const uint8_t* block
   return count;
 }
 
-QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
-                          const QuantizeRequest& request, JobMemory& memory,
+QuantizeReply RunQuantize(const Kernels& kernels, const QuantizeRequest& request, JobMemory& memory,
                           const std::atomic<bool>& stop, Between* between) {
   QuantizeReply reply;
   const size_t count = request.rows * request.columns;
@@ -230,11 +207,12 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
   double other_seconds = 0;
   bool failed = false;
   Failure failure = {};
-  Digesting digesting(codes, request.targets.size());
+  std::vector<Sha256> hashes(request.targets.size());
+  std::vector<Checksum> sums(request.targets.size());
   const auto digest = [&](const Span& span) {
     const Stopwatch hashing;
-    HashSpan(codes.sha256, request, span, digesting.hashes);
-    SumSpan(request, span, digesting);
+    HashSpan(request, span, hashes);
+    SumSpan(request, span, sums);
     hash_seconds += hashing.Seconds();
   };
   const auto goes_on = [&] {
@@ -278,7 +256,8 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
 
   const double seconds = running.Seconds() - other_seconds;
   if (seconds > 0) reply.hash_share = hash_seconds / seconds;
-  digesting.Finish(reply);
+  for (const Sha256& hash : hashes) reply.digests.push_back(Sha256Finish(hash));
+  for (const Checksum& sum : sums) reply.sums.push_back(ChecksumFinish(sum));
   return reply;
 }
 

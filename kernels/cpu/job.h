@@ -25,20 +25,6 @@ namespace quantd {
 inline constexpr size_t kSpanElements = 32768;
 static_assert(kSpanElements % kBlockElementsMax == 0);
 
-struct Digest {
-  uint8_t bytes[kSha256Bytes];
-};
-
-struct Sum {
-  uint8_t bytes[kChecksumBytes];
-};
-
-// The hash implementations to use.
-struct DigestCodes {
-  const Sha256Code& sha256;
-  const ChecksumCode& checksum;
-};
-
 // What a thread does between two spans, a few thousand times a second.
 struct Between {
   virtual ~Between() = default;
@@ -70,8 +56,7 @@ struct QuantizeReply {
 size_t FindBadBlock(const Kernels& kernels, uint32_t format, const uint8_t* blocks, size_t count);
 
 // Checks `stop` between spans.
-QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
-                          const QuantizeRequest& request, JobMemory& memory,
+QuantizeReply RunQuantize(const Kernels& kernels, const QuantizeRequest& request, JobMemory& memory,
                           const std::atomic<bool>& stop, Between* between = nullptr);
 
 }  // namespace quantd

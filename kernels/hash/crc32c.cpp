@@ -56,12 +56,7 @@ void ChecksumBlocksScalar(uint32_t lanes[4], const uint8_t* blocks, size_t count
   }
 }
 
-void ChecksumStart(Checksum& state) {
-  state = {};
-  for (uint32_t& lane : state.lanes) lane = 0xFFFFFFFF;
-}
-
-void ChecksumUpdate(const ChecksumCode& code, Checksum& state, const uint8_t* data, size_t size) {
+void ChecksumUpdate(Checksum& state, const uint8_t* data, size_t size, const ChecksumCode& code) {
   const size_t waiting = state.bytes % kChecksumBlockBytes;
   state.bytes += size;
   if (waiting > 0) {
@@ -79,15 +74,15 @@ void ChecksumUpdate(const ChecksumCode& code, Checksum& state, const uint8_t* da
   if (left > 0) memcpy(state.buffer, data + blocks * kChecksumBlockBytes, left);
 }
 
-void ChecksumFinish(const Checksum& state, uint8_t checksum[kChecksumBytes]) {
-  uint32_t lanes[4];
-  memcpy(lanes, state.lanes, sizeof lanes);
+Sum ChecksumFinish(Checksum state) {
   for (size_t i = 0; i < state.bytes % kChecksumBlockBytes; ++i) {
-    lanes[i / kWordBytes] = MixByte(lanes[i / kWordBytes], state.buffer[i]);
+    state.lanes[i / kWordBytes] = MixByte(state.lanes[i / kWordBytes], state.buffer[i]);
   }
+  Sum sum;
   for (size_t i = 0; i < kChecksumBytes; ++i) {
-    checksum[i] = static_cast<uint8_t>(~lanes[i / 4] >> 8 * (i % 4));
+    sum[i] = static_cast<uint8_t>(~state.lanes[i / 4] >> 8 * (i % 4));
   }
+  return sum;
 }
 
 }  // namespace quantd

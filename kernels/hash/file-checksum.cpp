@@ -46,7 +46,7 @@ uint32_t Crc32(uint32_t before, const uint8_t* bytes, size_t size) {
 
 void FileChecksum::Update(const uint8_t* bytes, size_t size) {
   size_t at = std::min(size, kHeadBytes - head_bytes_);
-  if (at > 0) Sha256Update(sha256_, state_, bytes, at);
+  if (at > 0) Sha256Update(state_, bytes, at);
   head_bytes_ += at;
   while (at < size) {
     const size_t step = std::min(kBlockBytes - block_bytes_, size - at);
@@ -57,13 +57,13 @@ void FileChecksum::Update(const uint8_t* bytes, size_t size) {
   }
 }
 
-void FileChecksum::Finish(uint8_t checksum[kSha256Bytes]) {
+Digest FileChecksum::Finish() {
   if (block_bytes_ > 0) EndBlock();
-  Sha256Finish(sha256_, state_, checksum);
+  return Sha256Finish(state_);
 }
 
 void FileChecksum::EndBlock() {
-  Sha256Update(sha256_, state_, reinterpret_cast<const uint8_t*>(&crc_), sizeof crc_);
+  Sha256Update(state_, reinterpret_cast<const uint8_t*>(&crc_), sizeof crc_);
   block_bytes_ = 0;
   crc_ = 0;
 }

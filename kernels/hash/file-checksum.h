@@ -8,15 +8,12 @@ namespace quantd {
 
 class FileChecksum {
  public:
-  explicit FileChecksum(const Sha256Code& sha256) : sha256_(sha256) { Sha256Start(state_); }
-
   void Update(const uint8_t* bytes, size_t size);
-  void Finish(uint8_t checksum[kSha256Bytes]);
+  Digest Finish();
 
  private:
   void EndBlock();
 
-  const Sha256Code& sha256_;
   Sha256 state_;
   size_t head_bytes_ = 0;
   size_t block_bytes_ = 0;

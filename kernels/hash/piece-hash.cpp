@@ -6,23 +6,11 @@ namespace {
 // What is digested twice is still in the L1 cache the second time.
 constexpr size_t kStepBytes = 1 << 14;
 
-void OpenPiece(PieceProgress& progress) {
-  Sha256Start(progress.piece);
-  ChecksumStart(progress.sum);
-  progress.bytes = 0;
-}
-
 }  // namespace
 
-void StartPieces(PieceProgress& progress) {
-  Sha256Start(progress.all);
-  progress.skips_all = 0;
-  OpenPiece(progress);
-}
-
-PieceHasher::PieceHasher(const DigestCodes& codes, const std::vector<WantedPiece>& pieces,
-                         PieceProgress& progress, std::vector<PieceResult>& results)
-    : codes_(codes), pieces_(pieces), progress_(progress), results_(results) {
+PieceHasher::PieceHasher(const std::vector<WantedPiece>& pieces, PieceProgress& progress,
+                         std::vector<PieceResult>& results)
+    : pieces_(pieces), progress_(progress), results_(results) {
   FinishFull();
 }
 
@@ -42,7 +30,7 @@ void PieceHasher::TakeTwo(PieceHasher& first, const uint8_t* first_bytes, size_t
       second.Take(second_bytes + at, step);
       continue;
     }
-    Sha256UpdateTwo(first.codes_.sha256, first.progress_.all, first_bytes + at,
+    Sha256UpdateTwo(first.progress_.all, first_bytes + at,
                     second.progress_.all, second_bytes + at, step);
     for (PieceHasher* each : {&first, &second}) {
       const uint8_t* bytes = each == &first ? first_bytes : second_bytes;
@@ -74,37 +62,36 @@ void PieceHasher::Cut(const uint8_t* bytes, size_t size, const Mix& mix) {
 
 void PieceHasher::MixPiece(const uint8_t* bytes, size_t size) {
   if (pieces_[results_.size()].checksum) {
-    ChecksumUpdate(codes_.checksum, progress_.sum, bytes, size);
+    ChecksumUpdate(progress_.sum, bytes, size);
   } else {
-    Sha256Update(codes_.sha256, progress_.piece, bytes, size);
+    Sha256Update(progress_.piece, bytes, size);
   }
 }
 
 void PieceHasher::MixAll(const uint8_t* bytes, size_t size) {
   if (progress_.skips_all != 0) return MixPiece(bytes, size);
   if (!pieces_[results_.size()].checksum) {
-    Sha256UpdateTwo(codes_.sha256, progress_.all, bytes, progress_.piece, bytes, size);
+    Sha256UpdateTwo(progress_.all, bytes, progress_.piece, bytes, size);
     return;
   }
   for (size_t at = 0; at < size; at += kStepBytes) {
     const size_t left = size - at;
     const size_t step = left < kStepBytes ? left : kStepBytes;
-    Sha256Update(codes_.sha256, progress_.all, bytes + at, step);
-    ChecksumUpdate(codes_.checksum, progress_.sum, bytes + at, step);
+    Sha256Update(progress_.all, bytes + at, step);
+    ChecksumUpdate(progress_.sum, bytes + at, step);
   }
 }
 
 void PieceHasher::FinishFull() {
   while (results_.size() < pieces_.size() && progress_.bytes == pieces_[results_.size()].size) {
-    PieceResult result = {};
-    result.checksum = pieces_[results_.size()].checksum;
-    if (result.checksum) {
-      ChecksumFinish(progress_.sum, result.sum.bytes);
+    if (pieces_[results_.size()].checksum) {
+      results_.push_back(ChecksumFinish(progress_.sum));
     } else {
-      Sha256Finish(codes_.sha256, progress_.piece, result.digest.bytes);
+      results_.push_back(Sha256Finish(progress_.piece));
     }
-    results_.push_back(result);
-    OpenPiece(progress_);
+    progress_.piece = {};
+    progress_.sum = {};
+    progress_.bytes = 0;
   }
 }
 

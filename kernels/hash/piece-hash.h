@@ -4,9 +4,11 @@
 #ifndef QUANTD_HASH_PIECE_HASH_H_
 #define QUANTD_HASH_PIECE_HASH_H_
 
+#include <variant>
 #include <vector>
 
-#include "cpu/job.h"
+#include "hash/crc32c.h"
+#include "hash/sha256.h"
 
 namespace quantd {
 
@@ -20,24 +22,17 @@ struct PieceProgress {
   Sha256 all;
   Sha256 piece;
   Checksum sum;
-  uint64_t bytes;      // Of the piece that is open.
-  uint64_t skips_all;  // Nonzero if only the pieces are wanted.
+  uint64_t bytes = 0;      // Of the piece that is open.
+  uint64_t skips_all = 0;  // Nonzero if only the pieces are wanted.
 };
 
-void StartPieces(PieceProgress& progress);
-
-// One of the two, as was wanted.
-struct PieceResult {
-  bool checksum;
-  Digest digest;
-  Sum sum;
-};
+using PieceResult = std::variant<Digest, Sum>;
 
 class PieceHasher {
  public:
   // The first of the pieces is the one that is open in `progress`, if any is.
-  PieceHasher(const DigestCodes& codes, const std::vector<WantedPiece>& pieces,
-              PieceProgress& progress, std::vector<PieceResult>& results);
+  PieceHasher(const std::vector<WantedPiece>& pieces, PieceProgress& progress,
+              std::vector<PieceResult>& results);
 
   // No more bytes than the pieces have left.
   void Take(const uint8_t* bytes, size_t size);
@@ -57,7 +52,6 @@ class PieceHasher {
   // A piece may be empty, so that more than one can be full.
   void FinishFull();
 
-  const DigestCodes& codes_;
   const std::vector<WantedPiece>& pieces_;
   PieceProgress& progress_;
   std::vector<PieceResult>& results_;

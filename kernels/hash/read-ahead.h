@@ -1,8 +1,6 @@
-// Reads a file sequentially, keeping the disk a few steps ahead of the consuming thread.
+// Reads a regular file sequentially in order to hash it, and keeps the disk a few steps ahead.
 //
-//   file ──▶ Next() ──▶ up to 256 KiB at a time, with read-ahead hints to the OS
-//
-// The thread that uses the bytes copies them itself: they are then in its own cache, which saves
+// The thread that hashes the bytes copies them itself: they are then in its own cache, which saves
 // more than a second thread that copies for it.
 #ifndef QUANTD_HASH_READ_AHEAD_H_
 #define QUANTD_HASH_READ_AHEAD_H_
@@ -10,39 +8,24 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <atomic>
+#include <functional>
 #include <vector>
-
-#include "system/system.h"
 
 namespace quantd {
 
-struct ReadStep {
-  const uint8_t* data = nullptr;
-  size_t size = 0;  // 0 at the end of the file or of what was wanted.
-  int error = 0;    // errno.
+struct ReadReply {
+  bool stopped = false;
+  int error = 0;                 // errno.
+  const char* syscall = "read";  // Which call gave the error.
+  double wait_seconds = 0;       // For bytes that had not been read yet.
 };
 
-class ReadAhead {
- public:
-  // Bytes [offset, offset + size) of an open file; less where it ends. `buffer` grows to one step.
-  ReadAhead(const os::File& file, uint64_t offset, uint64_t size, std::vector<uint8_t>& buffer);
-  ReadAhead(const ReadAhead&) = delete;
-  ReadAhead& operator=(const ReadAhead&) = delete;
-
-  // The next step; it lives until the next call. After an end or an error there is none.
-  ReadStep Next();
-
- private:
-  // Asks the OS to prefetch what comes after the next step.
-  void Announce();
-
-  const os::File& file_;
-  uint64_t offset_;
-  const uint64_t end_;
-  uint8_t* const step_;
-  // The end of the range that has been prefetched.
-  uint64_t announced_;
-};
+// Hands the bytes [offset, end) to `use`, or fewer if the file ends. `buffer` grows to one step.
+// Checks `stop` between steps.
+ReadReply ReadAhead(const char* path, uint64_t offset, uint64_t end, std::vector<uint8_t>& buffer,
+                    const std::atomic<bool>& stop,
+                    const std::function<void(const uint8_t*, size_t)>& use);
 
 }  // namespace quantd
 

@@ -1,4 +1,4 @@
-// Borrows the SHA-256 compression of Node's OpenSSL, whose AVX2 code is faster than our portable one.
+// Borrows the SHA-256 compression of Node's OpenSSL, which has code for AVX2 and for Arm.
 #include <string.h>
 
 #include "hash/sha256.h"
@@ -21,8 +21,6 @@ bool HasOpenSslSha256() {
   const auto* const sample = reinterpret_cast<const uint8_t*>(kSha256Rounds);
   constexpr size_t kBlocks = sizeof kSha256Rounds / kSha256BlockBytes;
   Sha256 ours, theirs;
-  Sha256Start(ours);
-  Sha256Start(theirs);
   Sha256CompressScalar(ours.words, sample, kBlocks);
   Sha256CompressOpenSsl(theirs.words, sample, kBlocks);
   return memcmp(ours.words, theirs.words, kSha256Bytes) == 0;

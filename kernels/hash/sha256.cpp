@@ -80,14 +80,7 @@ void Sha256CompressScalar(uint32_t words[8], const uint8_t* blocks, size_t count
   }
 }
 
-void Sha256Start(Sha256& state) {
-  state = {{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab,
-            0x5be0cd19},
-           0,
-           {}};
-}
-
-void Sha256Update(const Sha256Code& code, Sha256& state, const uint8_t* data, size_t size) {
+void Sha256Update(Sha256& state, const uint8_t* data, size_t size, const Sha256Code& code) {
   const size_t taken = TopUp(code, state, data, size);
   data += taken;
   size -= taken;
@@ -98,8 +91,8 @@ void Sha256Update(const Sha256Code& code, Sha256& state, const uint8_t* data, si
   state.bytes += size;
 }
 
-void Sha256UpdateTwo(const Sha256Code& code, Sha256& first, const uint8_t* first_data,
-                     Sha256& second, const uint8_t* second_data, size_t size) {
+void Sha256UpdateTwo(Sha256& first, const uint8_t* first_data, Sha256& second,
+                     const uint8_t* second_data, size_t size, const Sha256Code& code) {
   // Their blocks need not begin at the same byte.
   size_t at_first = 0;
   size_t at_second = 0;
@@ -116,11 +109,11 @@ void Sha256UpdateTwo(const Sha256Code& code, Sha256& first, const uint8_t* first
     at_first += bytes;
     at_second += bytes;
   }
-  Sha256Update(code, first, first_data + at_first, size - at_first);
-  Sha256Update(code, second, second_data + at_second, size - at_second);
+  Sha256Update(first, first_data + at_first, size - at_first, code);
+  Sha256Update(second, second_data + at_second, size - at_second, code);
 }
 
-void Sha256Finish(const Sha256Code& code, Sha256& state, uint8_t digest[kSha256Bytes]) {
+Digest Sha256Finish(Sha256 state, const Sha256Code& code) {
   const uint64_t bits = state.bytes * 8;
   const size_t waiting = state.bytes % kSha256BlockBytes;
   uint8_t tail[2 * kSha256BlockBytes] = {};
@@ -129,7 +122,9 @@ void Sha256Finish(const Sha256Code& code, Sha256& state, uint8_t digest[kSha256B
   const size_t blocks = waiting < kSha256BlockBytes - 8 ? 1 : 2;
   StoreBigEndian64(tail + blocks * kSha256BlockBytes - 8, bits);
   code.compress(state.words, tail, blocks);
-  for (int i = 0; i < 8; ++i) StoreBigEndian32(digest + 4 * i, state.words[i]);
+  Digest digest;
+  for (int i = 0; i < 8; ++i) StoreBigEndian32(digest.data() + 4 * i, state.words[i]);
+  return digest;
 }
 
 void Sha256Export(const Sha256& state, uint8_t into[kSha256StateBytes]) {

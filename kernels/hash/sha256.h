@@ -1,11 +1,13 @@
 // SHA-256 (FIPS 180-4) as a plain struct, so that one peer can continue where another stopped.
 //
-//   Sha256Start ──▶ Sha256Update … ──▶ Sha256Finish ──▶ 32 bytes   (read next: sha256.cpp)
+//   Sha256 ──▶ Sha256Update … ──▶ Sha256Finish ──▶ 32 bytes   (read next: sha256.cpp)
 #ifndef QUANTD_HASH_SHA256_H_
 #define QUANTD_HASH_SHA256_H_
 
 #include <stddef.h>
 #include <stdint.h>
+
+#include <array>
 
 namespace quantd {
 
@@ -28,18 +30,26 @@ struct Sha256Code {
   Sha256CompressTwo compress_two = nullptr;
 };
 
+// The fastest one that this CPU supports (cpu/dispatch.cpp).
+const Sha256Code& FastestSha256();
+
 struct Sha256 {
-  uint32_t words[8];
-  uint64_t bytes;  // So far; the last bytes % 64 of them wait in the buffer.
-  uint8_t buffer[kSha256BlockBytes];
+  uint32_t words[8] = {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
+                       0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19};
+  uint64_t bytes = 0;  // So far; the last bytes % 64 of them wait in the buffer.
+  uint8_t buffer[kSha256BlockBytes] = {};
 };
 
-void Sha256Start(Sha256& state);
-void Sha256Update(const Sha256Code& code, Sha256& state, const uint8_t* data, size_t size);
+using Digest = std::array<uint8_t, kSha256Bytes>;
+
+void Sha256Update(Sha256& state, const uint8_t* data, size_t size,
+                  const Sha256Code& code = FastestSha256());
 // As many bytes into each of two states; they may be the same bytes.
-void Sha256UpdateTwo(const Sha256Code& code, Sha256& first, const uint8_t* first_data,
-                     Sha256& second, const uint8_t* second_data, size_t size);
-void Sha256Finish(const Sha256Code& code, Sha256& state, uint8_t digest[kSha256Bytes]);
+void Sha256UpdateTwo(Sha256& first, const uint8_t* first_data, Sha256& second,
+                     const uint8_t* second_data, size_t size,
+                     const Sha256Code& code = FastestSha256());
+// The digest of the bytes so far.
+Digest Sha256Finish(Sha256 state, const Sha256Code& code = FastestSha256());
 
 // The state as bytes: eight words and the byte count big endian, then the buffer with its unused
 // end zeroed, so that equal states are equal bytes.
@@ -51,11 +61,10 @@ void Sha256CompressScalar(uint32_t words[8], const uint8_t* blocks, size_t count
 void Sha256CompressX86(uint32_t words[8], const uint8_t* blocks, size_t count);
 void Sha256CompressTwoX86(uint32_t first[8], const uint8_t* first_blocks, uint32_t second[8],
                           const uint8_t* second_blocks, size_t count);
-void Sha256CompressArm(uint32_t words[8], const uint8_t* blocks, size_t count);
 bool HasOpenSslSha256();
 void Sha256CompressOpenSsl(uint32_t words[8], const uint8_t* blocks, size_t count);
 
-// The round constants, shared by the three implementations. Aligned for vector loads.
+// The round constants, shared by the implementations. Aligned for vector loads.
 extern const uint32_t kSha256Rounds[64];
 
 }  // namespace quantd

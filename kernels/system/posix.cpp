@@ -238,7 +238,7 @@ ArmFeatures DetectArmFeatures() {
   size_t size = sizeof i8mm;
   sysctlbyname("hw.optional.arm.FEAT_I8MM", &i8mm, &size, nullptr, 0);
   // The M1 already has the others.
-  return {.sha2 = true, .crc32 = true, .dot_product = true, .i8mm = i8mm != 0};
+  return {.crc32 = true, .dot_product = true, .i8mm = i8mm != 0};
 }
 #endif
 
@@ -285,8 +285,7 @@ bool RequestAmx() {
 #else
 ArmFeatures DetectArmFeatures() {
   const auto has = [](unsigned long word, int bit) { return (getauxval(word) >> bit & 1) != 0; };
-  return {.sha2 = has(AT_HWCAP, 6),
-          .crc32 = has(AT_HWCAP, 7),
+  return {.crc32 = has(AT_HWCAP, 7),
           .dot_product = has(AT_HWCAP, 20),
           .i8mm = has(AT_HWCAP2, 13)};
 }

@@ -99,7 +99,6 @@ double ThreadCpuSeconds();
 bool RequestAmx();
 #else
 struct ArmFeatures {
-  bool sha2;
   bool crc32;
   bool dot_product;
   bool i8mm;

@@ -47,5 +47,3 @@ export const leaveRequest = z.strictObject({
 });
 
 export type InviteRequest = z.infer<typeof inviteRequest>;
-export type JoinRequest = z.infer<typeof joinRequest>;
-export type WhichRequest = z.infer<typeof whichRequest>;

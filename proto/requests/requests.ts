@@ -481,4 +481,3 @@ export type MakeImatrixRequest = z.infer<typeof makeImatrixRequest>;
 export type ModelRequest = QuantizeRequest | ConvertRequest | MakeImatrixRequest;
 export type RunRequest = z.infer<typeof runRequest>;
 export type RunSubmission = z.infer<typeof runSubmission>;
-export type InspectRequest = z.infer<typeof inspectRequest>;

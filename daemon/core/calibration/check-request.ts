@@ -10,7 +10,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest, ModelRequest } from '../../../proto/requests/requests.ts';
 import { calibrationFaults as faults } from './faults.ts';
 
-/** @throws FaultError QD-8412 to QD-8415 */
+/** @throws FaultError QD-8412 to QD-8414 */
 export function checkRunRequest(request: ModelRequest): void {
   if (request.kind === 'convert') return;
   if (request.calibration !== undefined) checkTexts(request.calibration);

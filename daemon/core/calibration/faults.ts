@@ -111,15 +111,6 @@ export const calibrationFaults = {
     what: 'neither a calibration text nor an importance matrix is given',
     remedies: [inTerminal('add --calibration FILE or --in-file FILE'), remedies.options],
   },
-  notMeasured: {
-    code: 'QD-8415',
-    exit: exitCodes.failed,
-    what: 'this version cannot compute an importance matrix yet',
-    remedies: [
-      inTerminal('compute it with llama-imatrix and pass it with --imatrix'),
-      remedies.quickFile,
-    ],
-  },
   noDataSet: {
     code: 'QD-8417',
     exit: exitCodes.input,

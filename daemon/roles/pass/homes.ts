@@ -128,10 +128,6 @@ export class Homes {
     return working.filter(({ peer }) => !this.provenance.expelled.has(peer));
   }
 
-  get hasWorkers(): boolean {
-    return this.workers.length > 0;
-  }
-
   /** The id of the workers' folder; the first stage names it. */
   open(run: RunId): RunId {
     const { network } = this.#ports;

@@ -4,17 +4,6 @@ import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 import { inTerminal, remedies, step } from '../../../proto/remedy.ts';
 
 export const measureFaults = {
-  weightsMissing: {
-    code: 'QD-5302',
-    areas: ['cluster'],
-    exit: exitCodes.network,
-    what: 'the weights of a layer could not be fetched',
-    remedies: [
-      inTerminal('check quantd peers: the machine that reads SOURCE must stay connected'),
-      step('check the other machines'),
-      remedies.retry,
-    ],
-  },
   noStage: {
     code: 'QD-5303',
     areas: ['disk', 'cluster'],
