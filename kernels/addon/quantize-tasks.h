@@ -148,7 +148,7 @@ class JobsTask : public Promised {
     request_.gram_span = job.Has("gramSpan") ? job.CountOrZero("gramSpan") : GramSpan(request_.columns);
     if (!IsGramSpan(request_.gram_span)) return "has an invalid span";
     const size_t bytes = GramBytes(request_.columns, request_.gram_span);
-    return Take(value, bytes, request_.gram) ? "" : "does not fit";
+    return Take(value, bytes, request_.gram) ? "" : "has a wrong length or type";
   }
 
   std::string ReadHeadGram(const Napi::Value& value) {
