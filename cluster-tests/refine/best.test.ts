@@ -168,11 +168,14 @@ test('the saved recipe rebuilds the same file, and reuses kept Gram matrices', a
 });
 
 test.each([
-  { signal: 'SIGTERM', before: 16, after: 1 },
-  { signal: 'SIGKILL', before: 3, after: 64 },
+  { signal: 'SIGTERM', before: 16, after: 1, keepsWindows: true },
+  // A single thread stores every window.
+  { signal: 'SIGKILL', before: 1, after: 16, keepsWindows: true },
+  // More threads store them once a minute, and this calibration is shorter.
+  { signal: 'SIGKILL', before: 3, after: 64, keepsWindows: false },
 ])(
   'after $signal, a run on $before threads resumes on $after',
-  async ({ signal, before, after }) => {
+  async ({ signal, before, after, keepsWindows }) => {
     const [out, data] = [`killed-${before}`, `killed-data-${before}`];
     const command = (threads: number): string[] =>
       args('quantize', out, ...BEST, '--score-chunks', '8', '--threads', String(threads));
@@ -184,8 +187,7 @@ test.each([
     const events = await run(command(after), data);
     expect(digestsOf(at(out))).toEqual(digestsOf(at('alone')));
     expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
-    // A crash may cost a minute, which is more than this whole calibration.
-    if (signal === 'SIGKILL') return;
+    if (!keepsWindows) return;
     const measured = eventsOf(events, 'progress').filter(({ stage }) => stage === 'measure');
     // The first event starts the bar, and the second adds what was done before.
     expect(measured[1]?.bytesDone).toBeGreaterThanOrEqual(18);

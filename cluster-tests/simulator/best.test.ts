@@ -123,6 +123,16 @@ test('a stream downloads the source twice', async () => {
   expect(trace.filter((line) => line.includes('begins a download'))).toHaveLength(2);
 });
 
+test('a power cut at the 200th disk operation costs at most one window', async () => {
+  const scenario = { ...calm(0), chunkMs: 50, kind: 'troubled', calmFromMs: 600_000 } as const;
+  const whole = await simulateBest(1, { scenario });
+  const deathAtDisk = { step: 200, when: 'after', how: 'power cut' } as const;
+  const resumed = await simulateBest(1, { scenario: { ...scenario, deathAtDisk } });
+  expect(resumed).toMatchObject({ violation: undefined, deaths: 1 });
+  // A window is one layer, which 20 chunks pass.
+  expect(resumed.passed - whole.passed).toBeLessThanOrEqual(20);
+});
+
 describe('a single machine that keeps its windows in memory', () => {
   // A window is one layer, which 20 chunks pass.
   const WINDOW_STEPS = 20;
@@ -138,6 +148,8 @@ describe('a single machine that keeps its windows in memory', () => {
       const misfortunes = [{ atMs: startMs + share * (endMs - startMs), machine: 0, what }];
       const resumed = await simulateBest(1, { scenario: { ...scenario, misfortunes } });
       expect(resumed.violation).toBeUndefined();
+      // The failure has really ended one attempt.
+      expect(resumed.deaths + resumed.faults.length).toBe(1);
       repeated.push(resumed.passed - whole.passed);
     }
     return repeated;

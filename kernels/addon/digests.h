@@ -155,7 +155,7 @@ class PiecesTask : public Promised {
     };
     if (!ReadList(job.Get("pieces"), read_piece)) return "pieces do not fit";
     if (job.Has("sums") && !ReadSums(job.Get("sums"))) return "sums do not fit";
-    return !job.Has("chain") || ReadChain(job.Get("chain")) ? "" : "chain is no state";
+    return !job.Has("chain") || ReadChain(job.Get("chain")) ? "" : "chain is not a SHA-256 state";
   }
 
   PieceHasher OpenHasher() { return {wanted_, progress_, results_}; }
@@ -176,7 +176,7 @@ class PiecesTask : public Promised {
   }
 
   std::vector<WantedPiece> wanted_;
-  // Of the pieces that have been read.
+  // The file offset at which the wanted pieces end.
   uint64_t end_ = 0;
   PieceProgress progress_;
   std::vector<PieceResult> results_;

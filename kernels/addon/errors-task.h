@@ -22,13 +22,10 @@ class ErrorsTask : public Promised {
 
   // Returns an empty string, or what is wrong with the list of jobs.
   std::string Read(const Napi::Value& argument) {
-    if (!argument.IsArray()) return "jobs is no array";
-    const auto list = argument.As<Napi::Array>();
-    for (uint32_t i = 0; i < list.Length(); ++i) {
-      const std::string wrong = ReadJob(Fields(list.Get(i)), jobs_.emplace_back());
-      if (!wrong.empty()) return wrong;
-    }
-    return "";
+    const auto read = [&](const Napi::Value& entry) {
+      return ReadJob(Fields(entry), jobs_.emplace_back());
+    };
+    return ReadList(argument, read) ? "" : "a job does not fit";
   }
 
   // In order, since several jobs may add to the same sums.
@@ -50,7 +47,7 @@ class ErrorsTask : public Promised {
     const float* whole = nullptr;
     const float* clipped = nullptr;
     const float* scales = nullptr;
-    // It is written, but jobs may share it.
+    // The task adds to these sums. They are taken as const because several jobs may share them.
     const uint8_t* sums = nullptr;
 
     size_t RowSize() const {
@@ -58,24 +55,22 @@ class ErrorsTask : public Promised {
     }
   };
 
-  std::string ReadJob(Fields fields, Job& job) {
+  bool ReadJob(Fields fields, Job& job) {
     const size_t type = fields.Integer("type", UINT32_MAX);
     const size_t columns = job.columns = fields.Integer("columns", kWeightedColumnsMax);
     const size_t rows = job.rows = fields.Integer("rows", kWeightedColumnsMax);
     if (!fields.fits || !FindFormat(type, job.format) ||
         kernels_.dequantize[job.format] == nullptr ||
         columns % kFormats[job.format].block_elements != 0) {
-      return "the type or the shape is invalid";
+      return false;
     }
     const Napi::Value scales = fields.Get("scales");
-    const bool fits =
-        Take(fields.Get("blocks"), rows * job.RowSize(), job.blocks) &&
-        Take(fields.Get("sums"), sizeof(Sums), job.sums) &&
-        Take(fields.Get("source"), rows * columns, job.source) &&
-        Take(fields.Get("whole"), columns, job.whole) &&
-        Take(fields.Get("clipped"), columns, job.clipped) &&
-        (scales.IsUndefined() || Take(scales, columns, job.scales));
-    return fits ? "" : "an array does not fit";
+    return Take(fields.Get("blocks"), rows * job.RowSize(), job.blocks) &&
+           Take(fields.Get("sums"), sizeof(Sums), job.sums) &&
+           Take(fields.Get("source"), rows * columns, job.source) &&
+           Take(fields.Get("whole"), columns, job.whole) &&
+           Take(fields.Get("clipped"), columns, job.clipped) &&
+           (scales.IsUndefined() || Take(scales, columns, job.scales));
   }
 
   void Add(const Job& job) const {

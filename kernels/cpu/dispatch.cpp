@@ -128,7 +128,7 @@ const Sets& KernelSets() {
 std::vector<Sha256Code> ListSha256() {
   std::vector<Sha256Code> codes;
 #if defined(__x86_64__)
-  // Unlike OpenSSL, it hashes two messages at once, which is nearly half as fast again.
+  // Unlike OpenSSL, our code can interleave two messages, which is about 1.45 times as fast.
   if (!LackingSha256()) codes.push_back({"sha-ni", Sha256CompressX86, Sha256CompressTwoX86});
 #endif
   if (HasOpenSslSha256()) codes.push_back({"openssl", Sha256CompressOpenSsl});

@@ -1,6 +1,6 @@
 // The temporary arrays of the jobs on one thread.
 //
-// Those of a refined job take tens of megabytes. The C library would give them back to the system
+// A refining job needs tens of megabytes. The C library would give that memory back to the system
 // after each job, and the next one would pay a page fault for every page.
 #ifndef QUANTD_CPU_JOB_MEMORY_H_
 #define QUANTD_CPU_JOB_MEMORY_H_
@@ -33,7 +33,7 @@ class JobMemory {
     Element* const data_;
   };
 
-  // No array may exist.
+  // Call it only between jobs, when no array is in use.
   void Free() { blocks_.clear(); }
 
  private:

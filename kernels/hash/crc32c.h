@@ -26,7 +26,7 @@ struct ChecksumCode {
   ChecksumBlocks mix;
 };
 
-// The fastest one that this CPU supports (cpu/dispatch.cpp).
+// The fastest implementation that this CPU supports (cpu/dispatch.cpp).
 const ChecksumCode& FastestChecksum();
 
 struct Checksum {

@@ -22,7 +22,7 @@ struct PieceProgress {
   Sha256 all;
   Sha256 piece;
   Checksum sum;
-  uint64_t bytes = 0;      // Of the piece that is open.
+  uint64_t bytes = 0;      // How much of the open piece has been hashed.
   uint64_t skips_all = 0;  // Nonzero if only the pieces are wanted.
 };
 

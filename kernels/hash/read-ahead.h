@@ -18,7 +18,7 @@ struct ReadReply {
   bool stopped = false;
   int error = 0;                 // errno.
   const char* syscall = "read";  // Which call gave the error.
-  double wait_seconds = 0;       // For bytes that had not been read yet.
+  double wait_seconds = 0;       // The time spent waiting for the disk.
 };
 
 // Hands the bytes [offset, end) to `use`, or fewer if the file ends. `buffer` grows to one step.

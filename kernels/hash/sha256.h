@@ -30,7 +30,7 @@ struct Sha256Code {
   Sha256CompressTwo compress_two = nullptr;
 };
 
-// The fastest one that this CPU supports (cpu/dispatch.cpp).
+// The fastest implementation that this CPU supports (cpu/dispatch.cpp).
 const Sha256Code& FastestSha256();
 
 struct Sha256 {

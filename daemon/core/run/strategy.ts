@@ -68,7 +68,7 @@ export interface Strategy {
   /** The workers that keep the blocks of their layers until the score, and the space that this takes on each. */
   readonly keptBlockBytes?: ReadonlyMap<string, number>;
   readonly overlaps: Overlaps;
-  /** Set if the calibration keeps its activations and Gram matrices in memory between checkpoints: the most that they take. */
+  /** The memory for the activations and Gram matrices between checkpoints; undefined if each window stores them. */
   readonly heldBytes?: number | undefined;
   readonly disk: DiskPlan;
 }

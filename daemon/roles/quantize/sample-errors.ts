@@ -37,7 +37,7 @@ interface Rounding {
 
 interface Channels {
   readonly weights?: Float32Array | undefined;
-  /** Of the columns while they are rounded. */
+  /** The factors by which the columns are multiplied before they are rounded. */
   readonly scales?: Digested | undefined;
 }
 

@@ -50,7 +50,7 @@ import { WindowedPass } from './windowed-pass.ts';
 import { isSingle, type Windows } from './windows.ts';
 
 const LEFT_OUT = 'left out';
-// The most that a crash costs besides the window in progress, while their results stay in memory.
+// How often results that are held in memory are stored. A crash costs this much, and the window in progress.
 const CHECKPOINT_MS = 60_000;
 
 /** Earlier windows were calibrated with these chunks, so the sweep has to restart without them. */
@@ -70,7 +70,7 @@ interface CalibrationTask {
   /** Finishes and stores the sums that `compute` has left. */
   readonly store: WindowTask;
   /** Call it when a window has been quantized. */
-  endWindow(window: LayerWindow): Promise<void>;
+  onQuantized(window: LayerWindow): Promise<void>;
   /** Stores the results that are only in memory, so that the next run resumes after them. */
   checkpoint(): Promise<void>;
 }
@@ -222,13 +222,13 @@ export class Calibrator implements SweepContext {
         await sums.dropEarlierTotals(layers);
       },
     };
-    const endWindow = async (window: LayerWindow): Promise<void> => {
+    const onQuantized = async (window: LayerWindow): Promise<void> => {
       this.#remote?.forget(await sums.readGramEntries(window));
       // The last window's Gram matrices stay, so that a damaged block can still be repaired. They need no checkpoint.
       if (window.to < pass.model.layers.length) await dropGramBefore(window.to);
       else if (this.windows.holdsResults) await gramFolder.run(() => windowed.checkpoint());
     };
-    return { compute, store, endWindow, checkpoint };
+    return { compute, store, onQuantized, checkpoint };
   }
 
   /** Prepares the next sweep. @throws FaultError if no chunk is left */

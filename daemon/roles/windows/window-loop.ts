@@ -66,7 +66,7 @@ export async function runWindows(
     if (isStaggered) await Promise.allSettled([computing]);
     if (planned) await blocks?.make(planned, homes);
     await endWindow(open);
-    await calibration?.endWindow(window);
+    await calibration?.onQuantized(window);
   };
 
   try {
