@@ -25,6 +25,15 @@ const WAIT_MS = 60_000;
 const TABS_MAX = 60;
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
+/** Playwright's time limit does not cover keys, scripts or new windows, and that of a test does not name the step. */
+async function inTime<Result>(what: string, step: Promise<Result>): Promise<Result> {
+  const late = new Error(`the browser has timed out on ${what}`);
+  const { promise, resolve, reject } = Promise.withResolvers<Result>();
+  const timer = setTimeout(reject, 2 * WAIT_MS, late);
+  step.then(resolve, reject);
+  return await promise.finally(() => clearTimeout(timer));
+}
+
 export function launch(): Promise<Browser> {
   const args = [
     '--disable-gpu',
@@ -59,8 +68,9 @@ export async function openPage(
 }
 
 export async function openAddress(browser: Browser, url: string): Promise<Opened> {
-  const context = await browser.newContext({ permissions: ['clipboard-read', 'clipboard-write'] });
-  const page = await context.newPage();
+  const permissions = ['clipboard-read', 'clipboard-write'];
+  const context = await inTime('a new context', browser.newContext({ permissions }));
+  const page = await inTime('a new page', context.newPage());
   const complaints: string[] = [];
   page.setDefaultTimeout(WAIT_MS);
   page.on('pageerror', (error) => complaints.push(error.message));
@@ -77,16 +87,17 @@ export async function openAddress(browser: Browser, url: string): Promise<Opened
 /** Reaches a control with the Tab key alone. */
 export async function tabTo(page: Page, control: Locator): Promise<void> {
   await control.waitFor();
-  for (let tabs = 0; (await control.and(page.locator(':focus')).count()) === 0; tabs++) {
+  const focused = control.and(page.locator(':focus'));
+  for (let tabs = 0; (await inTime('the focus', focused.count())) === 0; tabs++) {
     if (tabs === TABS_MAX) throw new Error(`the keyboard does not reach ${control}`);
-    await page.keyboard.press('Tab');
+    await inTime('Tab', page.keyboard.press('Tab'));
   }
 }
 
 /** Reaches the button of this name with the keyboard once it is enabled, and presses Enter. */
 export async function press(page: Page, name: string | RegExp): Promise<void> {
   await tabTo(page, page.getByRole('button', { name, disabled: false }));
-  await page.keyboard.press('Enter');
+  await inTime('Enter', page.keyboard.press('Enter'));
 }
 
 /** Replaces the text of a field with the keyboard, and presses Enter. */
@@ -151,17 +162,18 @@ async function listViolations(page: Page): Promise<string[]> {
 /** Checks the page in several sizes and both themes, with axe-core, and as a screen reader has it. */
 export async function look(page: Page, step: string): Promise<void> {
   for (const width of WIDTHS) {
-    await page.setViewportSize({ width, height: 720 });
+    await inTime('a resize', page.setViewportSize({ width, height: 720 }));
     for (const colorScheme of ['dark', 'light'] as const) {
-      await page.emulateMedia({ colorScheme });
-      await page.evaluate(TWO_FRAMES);
-      expect(await page.evaluate(FLAWS), `${step} ${width} ${colorScheme}`).toEqual([]);
+      await inTime('a theme', page.emulateMedia({ colorScheme }));
+      await inTime('two frames', page.evaluate(TWO_FRAMES));
+      const flaws = await inTime('the layout', page.evaluate(FLAWS));
+      expect(flaws, `${step} ${width} ${colorScheme}`).toEqual([]);
       if (PICTURES === undefined) continue;
       const path = join(PICTURES, `${step}-${width}-${colorScheme}.png`);
       await page.screenshot({ path, fullPage: true });
     }
   }
-  expect(await listViolations(page), step).toEqual([]);
+  expect(await inTime('axe-core', listViolations(page)), step).toEqual([]);
   const spoken = await page.locator('body').ariaSnapshot();
   expect(spoken).not.toMatch(/- (button|textbox|progressbar|img|heading|region)(:|$| \[)/m);
 }

@@ -97,9 +97,11 @@ async function run(args: readonly string[], data: string, options: RunOptions): 
     cwd: directory,
     env,
     stdio: ['ignore', 'pipe', 'pipe'],
-    timeout: timeoutMs,
     ...(signal !== undefined && { signal }),
   });
+  // After SIGTERM, a command would wait for its run, which may be what hangs.
+  const timer = setTimeout(() => quantd.kill('SIGKILL'), timeoutMs);
+  quantd.on('close', () => clearTimeout(timer));
   let stdout = '';
   let stderr = '';
   quantd.stdout.setEncoding('utf8').on('data', (text: string) => {
