@@ -118,6 +118,23 @@ function removeOldChunks(directory) {
   }
 }
 
+/**
+ * An `import` of node:http runs all its getters, which load Node's WebSocket client: 50 ms of every command.
+ * @type {import('esbuild').Plugin}
+ */
+const requiredHttp = {
+  name: 'required-http',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^(node:)?http$/, namespace: 'file' }, () => ({
+      path: 'http',
+      namespace: 'required',
+    }));
+    onLoad({ filter: /./, namespace: 'required' }, () => ({
+      contents: "module.exports = require('node:http');",
+    }));
+  },
+};
+
 /** Writes the program, with all packages in it, its texts and their licences to `into`. */
 export async function bundle(
   into = `${root}/build`,
@@ -138,7 +155,7 @@ export async function bundle(
     sourcemap,
     metafile: true,
     logLevel: 'warning',
-    plugins: [nativeParts],
+    plugins: [nativeParts, requiredHttp],
     define: {
       QUANTD_BUILD: JSON.stringify(buildOfCheckout()),
       QUANTD_PAGE: JSON.stringify(page.files),
