@@ -8,5 +8,5 @@ test('a matrix that 0.3.0 has stored keeps its events and the attestations of gu
   const stored = Buffer.concat([Buffer.from(Uint32Array.of(json.length).buffer), json]);
   const finished = decodeFinished(stored);
   expect(finished).toMatchObject({ events: [event], offloaded: [attestation] });
-  expect(Buffer.from(encodeFinished(finished))).toEqual(stored);
+  expect(Buffer.concat(encodeFinished(finished))).toEqual(stored);
 });

@@ -7,7 +7,6 @@
  * not named: the same ones may have other names in the next run. Read next: roles/sums/finished-matrices.ts.
  */
 
-import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { ImportanceMatrix, MatrixEntry } from './importance-matrix.ts';
@@ -34,7 +33,8 @@ interface Head extends Omit<FinishedMatrix['matrix'], 'entries'> {
 
 const LENGTH_BYTES = 4;
 
-export function encodeFinished({ matrix, events, offloaded }: FinishedMatrix): Uint8Array {
+/** @returns consecutive parts, most of which are views of the matrix */
+export function encodeFinished({ matrix, events, offloaded }: FinishedMatrix): Uint8Array[] {
   const { entries, chunkCount, chunkSize } = matrix;
   const heads = entries.map(
     ({ sums, signed, ...head }) => ({ ...head, isSigned: signed && true }) as const,
@@ -44,7 +44,7 @@ export function encodeFinished({ matrix, events, offloaded }: FinishedMatrix): U
   const text = new TextEncoder().encode(JSON.stringify(head));
   const length = new Uint8Array(LENGTH_BYTES);
   new DataView(length.buffer).setUint32(0, text.length, true);
-  return joinBytes([length, text, ...numbers.map(numberBytes)]);
+  return [length, text, ...numbers.map(numberBytes)];
 }
 
 /** @param bytes that were encoded here; the reader has compared their digest */

@@ -18,10 +18,10 @@ export function readNumbers(bytes: Uint8Array): Float32Array {
   return numbers;
 }
 
-/** The reverse, the same on every machine, since a unit's id depends on it. */
+/** The same memory as bytes. They are alike on every machine, as a unit's id requires. */
 export function numberBytes(numbers: Float32Array): Uint8Array {
   // All supported processors are little-endian.
-  return new Uint8Array(numbers.slice().buffer);
+  return new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);
 }
 
 export interface Weights {
@@ -66,7 +66,8 @@ export function weightsOf({ file, tensor, sums, divisor }: WeightsRequest): Weig
 
 function checkWeights(file: string, tensor: string, values: Float32Array, columns: number): void {
   let odd = 0;
-  while ((values[odd] ?? -1) >= 0 && values[odd] !== Infinity) odd++;
+  // A read beyond the end would make V8 discard the loop's optimized code.
+  while (odd < values.length && (values[odd] ?? 0) >= 0 && values[odd] !== Infinity) odd++;
   if (odd === values.length) return;
   const why = `${values[odd]} in column ${odd % columns} of slice ${Math.floor(odd / columns)}`;
   throw new FaultError(importanceFaults.badWeight, { file, tensor, why });

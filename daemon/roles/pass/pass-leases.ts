@@ -53,7 +53,7 @@ export class PassLeases {
   readonly #rank: number | undefined;
 
   constructor(of: Measuring, homes: Homes, sha256: Sha256) {
-    const { run, model, weights, calibration, variants, options, chains } = of;
+    const { run, model, weights, layerBytes, calibration, variants, options, chains } = of;
     this.#of = of;
     const isPipelined = homes.earlierWindow !== undefined;
     const overlaps = homes.overlapsPasses || isPipelined || variants.some(({ built }) => built);
@@ -69,7 +69,7 @@ export class PassLeases {
       replicas: options.replicas,
       workersDownload: chains !== undefined,
       firstLayer: from,
-      layers: layerCosts(model, weights.map(sourceBytesOf)).slice(0, to),
+      layers: layerCosts(model, layerBytes).slice(0, to),
       storesOutput: to < model.layers.length,
       mayCut: (boundary: number) => model.boundaries[boundary] !== undefined,
     };

@@ -18,7 +18,12 @@ import { encodeDescription, type PassOptions } from '../../core/models/forward/d
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { arithmeticOf } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
-import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import {
+  type LayerPiece,
+  sourceBytesOf,
+  type WeightSource,
+  weightSources,
+} from '../../core/plan/layer-source.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { HomeStage } from '../../core/schedule/homes.ts';
 import type { Pass } from '../../core/score/passes.ts';
@@ -122,6 +127,8 @@ export interface MeasureContext {
 export interface Prepared extends Pass {
   readonly description: Uint8Array;
   readonly weights: readonly (readonly WeightSource[])[];
+  /** The source bytes of each layer. */
+  readonly layerBytes: readonly number[];
   /** The source of a weight by name, embeddings included. */
   readonly sourceOf: (tensor: string) => WeightSource;
   readonly embedding: readonly WeightSource[];
@@ -257,9 +264,11 @@ export async function preparePass(
   const names = { inputs: runId(sha256, fields), arithmetic };
   await dropOtherSums(names, { measurements, sha256 }, report);
   const id = sumsId(names);
+  const weights = model.layers.map((layer) => sources(layer.weights));
   return {
     ...pass,
-    weights: model.layers.map((layer) => sources(layer.weights)),
+    weights,
+    layerBytes: weights.map(sourceBytesOf),
     sourceOf: (tensor) => {
       const found = named.get(tensor);
       assert(found !== undefined, `the embedding has a weight ${tensor}`);

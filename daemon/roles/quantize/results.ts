@@ -39,17 +39,15 @@ export class Results {
 
   /** @throws RefusedError if the bytes cannot be pulled; the fault of this machine's disk */
   write(from: PeerId, task: number, made: readonly Made[], signal: AbortSignal): Promise<void> {
+    const { cluster } = this.#parts;
     return this.#turns.take(String(task), async () => {
       signal.throwIfAborted();
       const writes = [...(this.#parts.plan.tasks[task]?.extents ?? [])].flatMap((extent) => {
         const blocks = made.find(({ unit }) => unit === extent.unit);
         if (blocks === undefined) return [];
-        // A signal of its own: many listeners on one would look like a leak.
-        return this.#bring(
-          extent,
-          { content: undefined, ...blocks, from },
-          AbortSignal.any([signal]),
-        );
+        // Many listeners on one signal would look like a leak. A single machine adds none, and signals are expensive.
+        const own = cluster === undefined ? signal : AbortSignal.any([signal]);
+        return this.#bring(extent, { content: undefined, ...blocks, from }, own);
       });
       await allEnded(writes);
     });

@@ -3,6 +3,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
+import type { ChannelGroup } from '../../core/models/forward/channel-groups.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { channelsOf, modelRead } from '../inputs/describe-source.ts';
@@ -187,11 +188,16 @@ function describeBlocks(
 ): BlocksRequest {
   const { source, described, homes, onAttested, ports, drain } = run;
   const coordination = { ...coordinate(run, plan), outputBytes, onAttested };
+  // Every window asks for those of the whole model.
+  let channels: readonly ChannelGroup[] | undefined;
   const tensors = {
     tensors: modelRead(described).tensors,
     fileDigests: plan.fileDigests,
     sha256: ports.sha256,
-    channels: () => channelsOf(described),
+    channels: () => {
+      channels ??= channelsOf(described);
+      return channels;
+    },
   };
   return { source, tensors, outputs, mapped: plan.outputs, assemblers, coordination, homes, drain };
 }

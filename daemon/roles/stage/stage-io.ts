@@ -6,6 +6,7 @@
  * binary32, little endian, register after register as the boundary lists them.
  */
 
+import { numberBytes } from '../../core/importance/weights.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Register } from '../../core/models/forward.ts';
 import { borrowBuffer, returnBuffer } from '../../util/buffer-pool.ts';
@@ -57,16 +58,11 @@ export interface PassWindow {
   hasOutput(chunk: number): boolean;
 }
 
-/** The same memory as bytes. */
-export function bytesOfNumbers(numbers: Float32Array): Uint8Array {
-  return new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);
-}
-
 /** Copies a blob into its registers. */
 export function scatter(blob: Uint8Array, into: readonly Float32Array[]): void {
   let at = 0;
   for (const numbers of into) {
-    bytesOfNumbers(numbers).set(blob.subarray(at, at + numbers.byteLength));
+    numberBytes(numbers).set(blob.subarray(at, at + numbers.byteLength));
     at += numbers.byteLength;
   }
 }
@@ -77,7 +73,7 @@ export async function readInto(
   read: (blob: Uint8Array) => Promise<unknown>,
 ): Promise<void> {
   const [only] = registers;
-  if (registers.length === 1 && only !== undefined) return void (await read(bytesOfNumbers(only)));
+  if (registers.length === 1 && only !== undefined) return void (await read(numberBytes(only)));
   const blob = borrowBuffer(registers.reduce((sum, { byteLength }) => sum + byteLength, 0));
   await read(blob);
   scatter(blob, registers);
@@ -87,11 +83,11 @@ export async function readInto(
 /** The registers as one blob; a single register is not copied. */
 export function gather(from: readonly Float32Array[]): Uint8Array {
   const [only] = from;
-  if (from.length === 1 && only !== undefined) return bytesOfNumbers(only);
+  if (from.length === 1 && only !== undefined) return numberBytes(only);
   const blob = new Uint8Array(from.reduce((sum, { byteLength }) => sum + byteLength, 0));
   let at = 0;
   for (const numbers of from) {
-    blob.set(bytesOfNumbers(numbers), at);
+    blob.set(numberBytes(numbers), at);
     at += numbers.byteLength;
   }
   return blob;

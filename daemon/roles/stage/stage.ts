@@ -20,7 +20,12 @@ import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
-import { sourceBytesOf, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import {
+  sourceBytesOf,
+  type WeightSource,
+  weightBytes,
+  weightSources,
+} from '../../core/plan/layer-source.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { Pass } from '../../core/score/passes.ts';
 import type {
@@ -126,10 +131,7 @@ export class Stage {
   readonly #repeated = new Map<number, Uint8Array>();
 
   constructor(ports: StagePorts, of: StageModel) {
-    const { model, tensors, fileDigests, index } = of.first;
-    const sizes = model.layers.map(({ weights }) =>
-      sourceBytesOf(weightSources(weights, tensors, fileDigests)),
-    );
+    const { model, tensors, index } = of.first;
     this.model = model;
     this.#ports = ports;
     this.#of = of;
@@ -137,7 +139,9 @@ export class Stage {
     const weights = Promise.resolve(this.#openWeights(of.first));
     this.#variants.set(index, { weights, leases: 0 });
     this.begun = new BegunGroups(of.run, model, ports);
-    const sourceBytes = (layer: number): number => sizes[layer] ?? 0;
+    // Each window has a stage of its own, so sizing all layers here would take quadratic time.
+    const sourceBytes = (layer: number): number =>
+      weightBytes(model.layers[layer]?.weights ?? [], tensors);
     this.#runner = new StageRunner({
       ...ports,
       model,

@@ -75,13 +75,16 @@ export async function findChecked(
   return file && body && { ...file, bytes: body };
 }
 
-/** @returns false if the disk is full: the next run measures again */
+/**
+ * @param body whole, or in consecutive parts
+ * @returns false if the disk is full: the next run measures again
+ */
 export async function keepChecked(
   name: string,
-  body: Uint8Array,
+  body: Uint8Array | readonly Uint8Array[],
   { finished }: FinishedPorts,
 ): Promise<boolean> {
-  return await finished.keep(name, addChecksum([body])).then(
+  return await finished.keep(name, addChecksum([body].flat())).then(
     () => true,
     () => false,
   );

@@ -9,7 +9,6 @@
 
 import { fingerprintOf } from '../../core/membership/peer-id.ts';
 import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
-import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { STEP_PASSES } from '../../core/tune/estimate.ts';
 import { placeLayers, type TuningMachine, type TuningStage } from '../../core/tune/placement.ts';
 import { factorSpan, forTraining, type LayerRange } from '../../core/tune/tuned-model.ts';
@@ -175,7 +174,7 @@ export class Pipeline {
 
   #place(): TuningStage[] {
     const { prepared, ports } = this.#tuning.parts;
-    const layerBytes = prepared.weights.slice(0, -1).map(sourceBytesOf);
+    const layerBytes = prepared.layerBytes.slice(0, -1);
     const local = localMachine(ports, ports.offer.multiplicationsPerSecond || 1);
     return placeLayers(layerBytes, listMachines(ports, local, this.#lost));
   }
