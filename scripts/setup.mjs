@@ -119,7 +119,7 @@ function removeOldChunks(directory) {
 }
 
 /**
- * An `import` of node:http runs all its getters, which load Node's WebSocket client: 50 ms of every command.
+ * An `import` of node:http runs all its getters, which load undici and add 50 ms to every command. A `require` does not.
  * @type {import('esbuild').Plugin}
  */
 const requiredHttp = {

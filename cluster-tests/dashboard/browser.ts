@@ -25,9 +25,9 @@ const WAIT_MS = 60_000;
 const TABS_MAX = 60;
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
-/** Playwright's time limit does not cover keys, scripts or new windows, and that of a test does not name the step. */
+/** Playwright has no timeout for key presses, scripts or new pages, and vitest's timeout does not say which step hung. */
 async function inTime<Result>(what: string, step: Promise<Result>): Promise<Result> {
-  const late = new Error(`the browser has timed out on ${what}`);
+  const late = new Error(`the browser timed out on ${what}`);
   const { promise, resolve, reject } = Promise.withResolvers<Result>();
   const timer = setTimeout(reject, 2 * WAIT_MS, late);
   step.then(resolve, reject);
@@ -103,10 +103,10 @@ export async function press(page: Page, name: string | RegExp): Promise<void> {
 /** Replaces the text of a field with the keyboard, and presses Enter. */
 export async function enter(page: Page, label: string, text: string): Promise<void> {
   await tabTo(page, page.getByLabel(label, { exact: true }));
-  await page.keyboard.press('Control+A');
-  await page.keyboard.press('Delete');
-  await page.keyboard.insertText(text);
-  await page.keyboard.press('Enter');
+  await inTime('Control+A', page.keyboard.press('Control+A'));
+  await inTime('Delete', page.keyboard.press('Delete'));
+  await inTime('typing', page.keyboard.insertText(text));
+  await inTime('Enter', page.keyboard.press('Enter'));
 }
 
 export function sees(page: Page, text: string | RegExp): Promise<void> {

@@ -18,7 +18,7 @@ export function readNumbers(bytes: Uint8Array): Float32Array {
   return numbers;
 }
 
-/** The same memory as bytes. They are alike on every machine, as a unit's id requires. */
+/** A byte view of the numbers, not a copy. Unit ids hash these bytes, so they must be the same on every machine. */
 export function numberBytes(numbers: Float32Array): Uint8Array {
   // All supported processors are little-endian.
   return new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);

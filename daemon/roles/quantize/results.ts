@@ -45,7 +45,7 @@ export class Results {
       const writes = [...(this.#parts.plan.tasks[task]?.extents ?? [])].flatMap((extent) => {
         const blocks = made.find(({ unit }) => unit === extent.unit);
         if (blocks === undefined) return [];
-        // Many listeners on one signal would look like a leak. A single machine adds none, and signals are expensive.
+        // Node warns of a leak if many transfers listen to one signal. Without a cluster, nothing is transferred.
         const own = cluster === undefined ? signal : AbortSignal.any([signal]);
         return this.#bring(extent, { content: undefined, ...blocks, from }, own);
       });

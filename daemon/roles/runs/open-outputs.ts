@@ -188,7 +188,7 @@ function describeBlocks(
 ): BlocksRequest {
   const { source, described, homes, onAttested, ports, drain } = run;
   const coordination = { ...coordinate(run, plan), outputBytes, onAttested };
-  // Every window asks for those of the whole model.
+  // Every window needs the channel groups of the whole model, so they are computed once.
   let channels: readonly ChannelGroup[] | undefined;
   const tensors = {
     tensors: modelRead(described).tensors,

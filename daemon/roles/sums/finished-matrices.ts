@@ -76,7 +76,7 @@ export async function findChecked(
 }
 
 /**
- * @param body whole, or in consecutive parts
+ * @param body one buffer, or several that are stored one after the other
  * @returns false if the disk is full: the next run measures again
  */
 export async function keepChecked(
