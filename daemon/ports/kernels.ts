@@ -127,6 +127,8 @@ export interface Kernels {
   sumErrors(jobs: readonly ErrorsJob[]): Promise<void>;
   /** The checksum that `quantize` would give these blocks, if it gives any. */
   sumExtent?(blocks: Uint8Array): Promise<Uint8Array>;
+  /** Copies between two buffers of the same length, on the threads that hash. */
+  copy(into: Uint8Array, from: Uint8Array): Promise<void>;
   /** Adds binary32 values in place, on the threads that hash. */
   addGram(into: Uint8Array, added: Uint8Array): Promise<void>;
   /** Scales, damps and rounds a Gram matrix, on the threads that hash. */

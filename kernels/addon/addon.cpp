@@ -11,6 +11,7 @@
 #include <memory>
 #include <string>
 
+#include "addon/copy-task.h"
 #include "addon/digests.h"
 #include "addon/errors-task.h"
 #include "addon/forward-pass.h"
@@ -34,6 +35,7 @@ class Border : public Promising<Border> {
     return DefineClass(env, "Kernels",
                        {InstanceMethod<&Border::Start<QuantizeTask>>("quantize"),
                         InstanceMethod<&Border::Start<MergeTask>>("merge"),
+                        InstanceMethod<&Border::Start<CopyTask>>("copy"),
                         InstanceMethod<&Border::Start<GramSumTask>>("addGram"),
                         InstanceMethod<&Border::Start<GramTask>>("finishGram"),
                         InstanceMethod<&Border::Start<ErrorsTask>>("sumErrors"),

@@ -90,9 +90,10 @@ class Promised : public Task {
   bool Take(const Napi::Value& array, std::span<Element>& elements) {
     if (!ReadArray(array, elements)) return false;
     Kept taken = {{}, std::as_bytes(elements), elements.size(), !std::is_const_v<Element>};
-    if (std::ranges::any_of(kept_, [&](const Kept& other) { return taken.Conflicts(other); })) {
-      return false;
-    }
+    // A task that only reads may take a thousand arrays.
+    writes_ |= taken.is_written;
+    const auto conflicts = [&](const Kept& other) { return taken.Conflicts(other); };
+    if (writes_ && std::ranges::any_of(kept_, conflicts)) return false;
     taken.array = Napi::Persistent(array.As<Napi::Object>());
     kept_.push_back(std::move(taken));
     return true;
@@ -121,6 +122,7 @@ class Promised : public Task {
     }
   };
   std::vector<Kept> kept_;
+  bool writes_ = false;
 };
 
 // An integer in [low, high].

@@ -88,6 +88,7 @@ export function fakeKernels(
       ),
     sha256: (bytes) => process.later(digestMs(bytes), 'sha256', () => sha256(bytes)),
     ...sumsKernels,
+    copy: async (into, from) => into.set(from),
     sumErrors: async (jobs) => {
       for (const job of jobs) {
         const type = blockTypeById(job.type) ?? 'F32';

@@ -15,6 +15,7 @@ import type {
   PieceDigests,
 } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { allEnded } from '../../util/task-group.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { DirectFile, type PageMemory } from './direct-file.ts';
@@ -278,8 +279,10 @@ class DiskOutput implements OutputFile {
   async #write(offset: number, bytes: Uint8Array): Promise<void> {
     const direct = await this.#direct?.write(offset, bytes);
     const { from, to } = direct ?? { from: offset, to: offset };
-    await writeFully(this.#open(), offset, bytes.subarray(0, from - offset));
-    await writeFully(this.#open(), to, bytes.subarray(to - offset));
+    await allEnded([
+      writeFully(this.#open(), offset, bytes.subarray(0, from - offset)),
+      writeFully(this.#open(), to, bytes.subarray(to - offset)),
+    ]);
   }
 
   async read(offset: number, into: Uint8Array): Promise<void> {

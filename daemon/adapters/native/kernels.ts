@@ -74,6 +74,7 @@ interface NativeKernels {
   sumExtent(blocks: Uint8Array): Promise<Uint8Array>;
   packWeights: TransferKernels['packWeights'];
   unpackWeights(job: { block: Uint8Array; packedBytes: number }): Promise<boolean>;
+  copy(job: { into: Uint8Array; from: Uint8Array }): Promise<void>;
   addGram(job: { into: Uint8Array; added: Uint8Array }): Promise<void>;
   checksum(parts: Uint8Array[]): Promise<Uint8Array>;
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
@@ -110,6 +111,7 @@ export function loadKernels(options: KernelOptions): Addon {
     sumExtent: (blocks) => hasher.sumExtent(blocks),
     packWeights: (block) => hasher.packWeights(block),
     unpackWeights: (block, packedBytes) => hasher.unpackWeights({ block, packedBytes }),
+    copy: (into, from) => hasher.copy({ into, from }),
     addGram: (into, added) => hasher.addGram({ into, added }),
     checksum: (...parts) => hasher.checksum(parts),
     sha256: (bytes) => hasher.sha256(bytes),

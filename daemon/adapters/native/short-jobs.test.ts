@@ -27,6 +27,19 @@ test.each([0, 1, 4096, 4097, 4096 + 17, 4096 + 65_536, 300_001])(
   },
 );
 
+test.each([0, 1, 300_001])('copies %i bytes', async (length) => {
+  const from = misalign(Uint8Array.from({ length }, (_, at) => at % 251));
+  const into = new Uint8Array(length);
+  await kernels.copy(into, from);
+  expect(Buffer.compare(into, from)).toBe(0);
+});
+
+test('refuses to copy between buffers that overlap or differ in length', async () => {
+  const bytes = new Uint8Array(8);
+  await expect(kernels.copy(bytes, new Uint8Array(9))).rejects.toThrow('differ in length');
+  await expect(kernels.copy(bytes.subarray(1), bytes.subarray(0, 7))).rejects.toThrow('overlap');
+});
+
 test('Gram sums match the reference, subnormals included', async () => {
   const floats = fc.float32Array({
     minLength: 37,

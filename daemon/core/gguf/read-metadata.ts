@@ -163,17 +163,23 @@ function readPlain<Element>(
 }
 
 /** Strings are validated once, and decoded when they are used. */
+function listStarts(cursor: HeaderCursor, key: string, count: number): Uint32Array {
+  const starts = new Uint32Array(count);
+  for (let i = 0; i < count; i++) {
+    starts[i] = cursor.at;
+    cursor.skipText(key);
+  }
+  return starts;
+}
+
 function readTexts(cursor: HeaderCursor, key: string, count: number): Elements<string> {
   const start = cursor.at;
   for (let i = 0; i < count; i++) cursor.skipText(key);
   const again = cursor.over(cursor.since(start));
-  // Allocated here, because a prefix that is too short has ended the reading before.
-  const starts = new Uint32Array(count);
-  for (let i = 0; i < count; i++) {
-    starts[i] = again.at;
-    again.skipText(key);
-  }
+  // Most readers of a header never look at its vocabulary.
+  let starts: Uint32Array | undefined;
   return new StoredElements(count, (index) => {
+    starts ??= listStarts(again, key, count);
     again.at = starts[index] ?? 0;
     return again.text(key);
   });

@@ -13,6 +13,7 @@ import type { ModelTensor } from '../models/family.ts';
 import type { ChannelGroup } from '../models/forward/channel-groups.ts';
 import { type RowGroup, sourceType, tensorRows } from '../models/row-groups.ts';
 import type { TensorImportance } from './importance.ts';
+import { medianOf } from './median.ts';
 import { numberBytes } from './weights.ts';
 
 /** Its blocks keep a grid that the weights were trained for, which scaling would destroy. */
@@ -146,7 +147,7 @@ function sumOf(weights: Float32Array, channels: number): Float32Array {
 
 /** @param squares the mean square of each channel */
 function scalesOf(squares: Float32Array): Float32Array {
-  const median = squares.toSorted()[squares.length >> 1] ?? 0;
+  const median = medianOf(squares);
   const scales = new Float32Array(squares.length).fill(1);
   if (!(median > 0 && Number.isFinite(median))) return scales;
   for (let at = 0; at < scales.length; at++) {

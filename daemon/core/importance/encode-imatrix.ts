@@ -62,7 +62,9 @@ function* ggufPieces(
     const piece = new Uint8Array((tensors[index + 1]?.offset ?? fileBytes) - start);
     piece.set(numberBytes(values));
     // Processors differ in the bits of a NaN.
-    for (let i = 0; i < values.length; i++) if (Number.isNaN(values[i])) piece.set(NAN, 4 * i);
+    if (values.includes(Number.NaN)) {
+      for (const [i, value] of values.entries()) if (Number.isNaN(value)) piece.set(NAN, 4 * i);
+    }
     yield piece;
   }
 }

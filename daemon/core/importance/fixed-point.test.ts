@@ -32,6 +32,7 @@ function valuesOf(bytes: Uint8Array): bigint[] {
 /** `value × 2^-64` in binary32: the nearest of two neighbours, by exact comparison. */
 function slowBinary32(value: bigint): number {
   if (value === 0n) return 0;
+  if (value < 0n) return -slowBinary32(-value);
   const bits = BigInt(value.toString(2).length);
   const drop = bits > 24n ? bits - 24n : 0n;
   let kept = value >> drop;
@@ -56,7 +57,9 @@ const nearTie = fc
     const drop = BigInt(shift);
     return (BigInt(mantissa) << drop) + (1n << (drop - 1n)) + off;
   });
-const anySum = fc.oneof(anyMagnitude, nearTie);
+const anySum = fc
+  .tuple(fc.oneof(anyMagnitude, nearTie), fc.constantFrom(1n, -1n))
+  .map(([magnitude, sign]) => magnitude * sign);
 
 describe('fixed point to binary32', () => {
   // Goal: one rounding, nearest even. Method: exact integers, with ties and their neighbours.
@@ -71,6 +74,7 @@ describe('fixed point to binary32', () => {
 
   test('is exact at word boundaries', () => {
     const values = [0n, 1n, 2n ** 32n - 1n, 2n ** 53n, 2n ** 63n, 2n ** 64n, 2n ** 85n, 2n ** 126n];
+    values.push(...values.map((value) => -value), -(2n ** 127n));
     expect([...toBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
   });
 });

@@ -70,66 +70,35 @@ export function writeFixed(
   }
 }
 
+// Three roundings to binary64 leave a sum closer than this to its exact value.
+const RELATIVE_ERROR_MAX = 2 ** -50;
+
 /**
- * Sums in binary32, each rounded once, nearest even.
- * @param sums SUM_BYTES each, none negative
+ * Sums of either sign in binary32, each rounded once, nearest even.
+ * @param sums SUM_BYTES each
  */
 export function toBinary32(sums: Uint8Array): Float32Array {
   const view = viewOf(sums);
   const numbers = new Float32Array(sums.length / SUM_BYTES);
-  for (let i = 0; i < numbers.length; i++) numbers[i] = sumAt(view, SUM_BYTES * i);
+  for (let i = 0; i < numbers.length; i++) {
+    const at = SUM_BYTES * i;
+    const whole = view.getInt32(at + 12, true) * 2 ** 32 + view.getUint32(at + 8, true);
+    const units =
+      (whole * 2 ** 32 + view.getUint32(at + 4, true)) * 2 ** 32 + view.getUint32(at, true);
+    const error = Math.abs(units) * RELATIVE_ERROR_MAX;
+    const below = Math.fround(units - error);
+    const above = Math.fround(units + error);
+    numbers[i] = (below === above ? below : nearerOf(below, above, view, at)) * 2 ** -64;
+  }
   return numbers;
 }
 
-/** The same for sums of either sign. */
-export function signedToBinary32(sums: Uint8Array): Float32Array {
-  const view = viewOf(sums);
-  const size = new DataView(new ArrayBuffer(SUM_BYTES));
-  const numbers = new Float32Array(sums.length / SUM_BYTES);
-  for (let i = 0; i < numbers.length; i++) numbers[i] = signedSumAt(view, SUM_BYTES * i, size);
-  return numbers;
-}
-
-/** @param size has room for the magnitude of a negative sum */
-function signedSumAt(view: DataView, at: number, size: DataView): number {
-  if (view.getInt32(at + 12, true) >= 0) return sumAt(view, at);
-  for (let word = 0, carry = 1; word < SUM_BYTES; word += 4) {
-    const negated = (~view.getUint32(at + word, true) >>> 0) + carry;
-    size.setUint32(word, negated, true);
-    carry = negated >= 2 ** 32 ? 1 : 0;
-  }
-  // The most negative value cannot be negated; only a hostile machine sends it.
-  return size.getInt32(12, true) < 0 ? -(2 ** 63) : -sumAt(size, 0);
-}
-
-// The value of the lowest bit of each 32-bit word, from the lowest word up.
-const WORD_WORTH = [2 ** -64, 2 ** -32, 1, 2 ** 32] as const;
-
-/** The sum at a byte, with at least 33 correct bits and a sticky bit for the rest. */
-function sumAt(view: DataView, at: number): number {
-  const w0 = view.getUint32(at, true);
-  const w1 = view.getUint32(at + 4, true);
-  const w2 = view.getUint32(at + 8, true);
-  const w3 = view.getUint32(at + 12, true);
-  assert(w3 < 2 ** 31, 'a sum of squares is not negative');
-  if (w3 !== 0) return leading(w3, w2, (w1 | w0) !== 0) * WORD_WORTH[2];
-  if (w2 !== 0) return leading(w2, w1, w0 !== 0) * WORD_WORTH[1];
-  return leading(w1, w0, false) * WORD_WORTH[0];
-}
-
-/**
- * `high × 2^32 + low` in at most 53 bits. Bits that do not fit, and those below, set the lowest bit
- * that does: it is far below the half of a binary32's last place, so it breaks ties and nothing
- * else, and the one rounding to binary32 comes out as if it had seen all bits.
- */
-function leading(high: number, low: number, below: boolean): number {
-  if (high < 2 ** 21) {
-    const exact = high * 2 ** 32 + low;
-    return below && low % 2 === 0 ? exact + 1 : exact;
-  }
-  const kept = low >>> 11;
-  const trace = below || (low & 0x7ff) !== 0;
-  return (high * 2 ** 21 + (trace ? kept | 1 : kept)) * 2 ** 11;
+/** Rounds an integer that is almost halfway between two adjacent binary32 values. */
+function nearerOf(below: number, above: number, view: DataView, at: number): number {
+  const exact = (view.getBigInt64(at + 8, true) << 64n) + view.getBigUint64(at, true);
+  const halfway = (below + above) / 2;
+  if (exact === BigInt(halfway)) return Math.fround(halfway);
+  return exact < halfway ? below : above;
 }
 
 /**
@@ -144,10 +113,12 @@ export function addFixed(into: Uint8Array, added: Uint8Array): number | undefine
   for (let at = 0; at < into.length; at += SUM_BYTES) {
     let carry = 0;
     for (let word = at; word < at + 12; word += 4) {
-      // Below 2^33, so exact.
-      const sum = a.getUint32(word, true) + b.getUint32(word, true) + carry;
-      a.setUint32(word, sum, true);
-      carry = sum >= 2 ** 32 ? 1 : 0;
+      const x = a.getInt32(word, true);
+      const y = b.getInt32(word, true);
+      const sum = (x + y + carry) | 0;
+      a.setInt32(word, sum, true);
+      // A comparison would be a branch that the processor mispredicts half of the time.
+      carry = ((x & y) | ((x | y) & ~sum)) >>> 31;
     }
     const sum = a.getInt32(at + 12, true) + b.getInt32(at + 12, true) + carry;
     a.setInt32(at + 12, sum, true);

@@ -36,29 +36,36 @@ export function allocate(
     }));
   };
   const moves = items.map((_, item) => movesOf(item));
-  for (;;) {
-    const next =
-      bestGain(moves, left) ?? (left > slack ? filling(moves.flat(), left, slack) : undefined);
-    if (next === undefined) return chosen;
-    for (const { item, to, bytes } of next) {
+  const gains = moves.map((ofItem) => bestGain(ofItem, left));
+  const nextMoves = (): Move[] | undefined => {
+    // The budget only shrinks, so an item's best move stays the best for as long as it fits.
+    for (const [item, gain] of gains.entries()) {
+      if (gain !== undefined && gain.bytes > left) gains[item] = bestGain(moves[item] ?? [], left);
+    }
+    const best = bestGain(gains, left);
+    if (best !== undefined) return [best];
+    return left > slack ? filling(moves.flat(), left, slack) : undefined;
+  };
+  for (let next = nextMoves(); next !== undefined; next = nextMoves()) {
+    for (const { bytes } of next) left -= bytes;
+    for (const { item, to } of next) {
       chosen[item] = to;
-      left -= bytes;
       moves[item] = movesOf(item);
+      gains[item] = bestGain(moves[item], left);
     }
   }
+  return chosen;
 }
 
 /** The move with the best gain per byte; free moves come first. */
-function bestGain(moves: readonly (readonly Move[])[], left: number): [Move] | undefined {
+function bestGain(moves: readonly (Move | undefined)[], left: number): Move | undefined {
   let best: Move | undefined;
   let bestRate = Infinity;
-  for (const ofItem of moves) {
-    for (const move of ofItem) {
-      const rate = move.bytes > left ? Infinity : rateOf(move);
-      if (rate < bestRate) [best, bestRate] = [move, rate];
-    }
+  for (const move of moves) {
+    const rate = move === undefined || move.bytes > left ? Infinity : rateOf(move);
+    if (rate < bestRate) [best, bestRate] = [move, rate];
   }
-  return best && [best];
+  return best;
 }
 
 /** Infinite for a move that gains nothing. */

@@ -4,6 +4,7 @@
  *   tensor ──▶ sampleOf ──▶ rows ──▶ (quantized and dequantized) ──▶ ErrorSums ──▶ a relative error
  */
 
+import { medianOf } from '../importance/median.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { matrixRows, type RowGroup, rowGroupAt, tensorRows } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
@@ -29,7 +30,7 @@ export function sampleOf(tensor: ModelTensor): RowGroup[] {
 /** The importance with outliers clipped; without an imatrix, all columns have equal weight. */
 export function weighingOf(importance: Float32Array | undefined, columns: number): ColumnWeights {
   const whole = importance ?? new Float32Array(columns).fill(1);
-  const most = OUTLIER_TIMES * (whole.toSorted()[columns >> 1] ?? 0);
+  const most = OUTLIER_TIMES * medianOf(whole);
   const clipped = new Float32Array(whole.length);
   for (let at = 0; at < whole.length; at++) clipped[at] = Math.min(whole[at] ?? 0, most);
   return { whole, clipped };

@@ -137,7 +137,10 @@ export type TaskOrder = 'outputs' | 'source';
 
 export interface PlanRequest {
   readonly tensors: readonly ModelTensor[];
-  /** Those to plan, if not all: a streamed run plans each step when it gets there. */
+  /**
+   * Those to plan, if not all: a run plans each window when it gets there. The outputs' ids then leave out their
+   * headers, which have megabytes.
+   */
   readonly part?: readonly ModelTensor[];
   readonly outputs: readonly OutputRequest[];
   /** SHA-256 of each source file, lower-case hex. */
@@ -426,7 +429,7 @@ function placeExtents(
   output: OutputRequest,
   index: number,
   taken: readonly TakenExtent[],
-  { sha256, sketch }: PlanRequest,
+  { sha256, sketch, part }: PlanRequest,
 ): PlannedOutput {
   const starts = new Map(output.layout.tensors.map((tensor) => [tensor.name, tensor.offset]));
   const placed = taken.map(({ extent, task, of: { tensor, group, columns } }) => {
@@ -441,7 +444,8 @@ function placeExtents(
     return { unit: extent.unit, task, offset, bytes: extent.bytes };
   });
   const { file, layout } = output;
-  const id = sketch ? new Uint8Array() : outputId(sha256, layout.header, layout.fileBytes, extents);
+  const header = part ? new Uint8Array() : layout.header;
+  const id = sketch ? new Uint8Array() : outputId(sha256, header, layout.fileBytes, extents);
   return { file, layout, extents: outputExtents(extents), id };
 }
 

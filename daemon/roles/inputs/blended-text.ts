@@ -10,6 +10,7 @@ import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
 import { takeExcerpts } from '../../core/calibration/excerpts.ts';
 import type { Sample } from '../../core/calibration/samples.ts';
 import { MIX } from '../../core/calibration/text-blend.ts';
+import { once } from '../../util/once.ts';
 
 interface Mixing {
   readonly encode: (sample: Sample) => Promise<Int32Array>;
@@ -67,12 +68,11 @@ async function* partsOf(
     for (const sample of samples) yield await encode(sample);
     return;
   }
-  const whole: Int32Array[] = [];
-  for (const sample of samples) whole.push(await encode(sample));
+  const whole = samples.map((sample) => once(() => encode(sample)));
   const inRound = (count: number) => turns.slice(0, count).filter((turn) => turn === kind).length;
   const rounds = Math.floor(excerptChunks / turns.length);
   const chunks = rounds * inRound(turns.length) + inRound(excerptChunks % turns.length);
-  yield* takeExcerpts(whole, chunks * chunkTokens);
+  yield* await takeExcerpts(whole, chunks * chunkTokens);
 }
 
 async function* chunksOf(

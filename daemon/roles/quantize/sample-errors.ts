@@ -13,12 +13,14 @@ import {
   type TensorScaling,
 } from '../../core/importance/channel-scales.ts';
 import { sliceOf, usesImportance } from '../../core/importance/importance.ts';
+import { numberBytes } from '../../core/importance/weights.ts';
 import type { TensorErrors } from '../../core/mix/choose-mix.ts';
 import { ErrorSums, RUN_ROWS, sampleOf, weighingOf } from '../../core/mix/errors.ts';
 import type { FreeTensor } from '../../core/mix/targets.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import { PROBE_TYPE } from '../../core/score/passes.ts';
 import type { ErrorsJob, Kernels, Source } from '../../ports/index.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { TaskRunner } from './task-runner.ts';
 
 interface Sampled extends Pick<FreeTensor, 'tensor' | 'importance' | 'types'> {
@@ -55,16 +57,11 @@ export async function sampleErrors(
   const weighted = candidates.filter(({ type }) => usesImportance(type));
   const unweighted = candidates.filter(({ type }) => !usesImportance(type));
   // The runs of one matrix have the same importance, so one job rounds them all.
-  const runs = new Map<number, Float32Array[]>();
-  for (const group of sampleOf(tensor)) {
-    const slice = Math.floor(group.rowStart / rowsPerSlice);
-    const numbers = await producer.numbers(tensor, group, source, signal);
-    runs.set(slice, [...(runs.get(slice) ?? []), numbers.slice(0, RUN_ROWS * columns)]);
-  }
+  const runs = Map.groupBy(await readRuns(tensor, producer, source, signal), ({ rowStart }) =>
+    Math.floor(rowStart / rowsPerSlice),
+  );
   const rounding = [...runs].flatMap(([slice, parts]) => {
-    const rows = new Float32Array(
-      joinBytes(parts.map(({ buffer }) => new Uint8Array(buffer))).buffer,
-    );
+    const rows = new Float32Array(joinBytes(parts.map(({ bytes }) => bytes)).buffer);
     const weights = sliceOf(importance, slice)?.weights;
     // The factor of a row changes no relative error.
     const scales = scaling?.of(slice).columns;
@@ -85,6 +82,23 @@ export async function sampleErrors(
     ({ type, sums, hasFailed }) => [type, hasFailed ? Infinity : sums.error] as const,
   );
   return { probe: probe.sums.error, types: new Map(errors), grid: grid.sums.error };
+}
+
+/** The sampled rows as binary32. */
+function readRuns(
+  tensor: Sampled['tensor'],
+  producer: TaskRunner,
+  source: Pick<Source, 'read'>,
+  signal: AbortSignal,
+): Promise<{ readonly rowStart: number; readonly bytes: Uint8Array }[]> {
+  const { columns } = tensorRows(tensor.shape);
+  const groups = sampleOf(tensor);
+  // The group of a transposed matrix has all its rows.
+  const atATime = groups.some(({ rows }) => rows > RUN_ROWS) ? 1 : groups.length;
+  return mapConcurrently(groups, atATime, async (group) => {
+    const numbers = await producer.numbers(tensor, group, source, signal);
+    return { rowStart: group.rowStart, bytes: numberBytes(numbers.slice(0, RUN_ROWS * columns)) };
+  });
 }
 
 /** Quantizes the sample to all these types in one job, which costs the host far less than a job for each. */

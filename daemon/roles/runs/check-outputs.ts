@@ -72,8 +72,8 @@ export async function listFiles({
   spec,
   ports,
 }: Pick<Run, 'spec' | 'ports'>): Promise<readonly OutputFileName[]> {
-  const { outputs, source, importance, expected, sizes } = spec;
-  if (sizes.length === 0) return expected.files;
+  const { outputs, source, importance, expected } = spec;
+  if (expected.files.every(({ mixBytes }) => mixBytes === undefined)) return expected.files;
   return await inTurns(listOutputFiles(outputs, source, importance), ports.clock);
 }
 

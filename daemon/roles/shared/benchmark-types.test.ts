@@ -47,6 +47,7 @@ function machine(load: number): { kernels: Kernels; clock: BusyClock; jobs: Quan
         return new Uint8Array(32);
       },
       checksum: async () => new Uint8Array(0),
+      copy: async () => undefined,
       addGram: async () => undefined,
       sumErrors: async () => undefined,
       finishGram: async () => undefined,

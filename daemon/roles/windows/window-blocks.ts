@@ -124,11 +124,12 @@ export class WindowBlocks implements WindowTask {
   /** One window at a time can be made, but the next may be planned meanwhile. */
   async make(planned: WindowPlan, homes: Homes): Promise<void> {
     const { plan, moments, lacking } = planned;
-    const { source, coordination, kept, drain } = this.#request;
+    const { source, mapped, coordination, kept, drain } = this.#request;
     const { kernels, clock, cluster, repeats, onNotice } = coordination;
     this.#openParts(planned);
     if (this.#failure !== undefined) throw this.#failure.error;
-    const ids = plan.outputs.map(({ id }) => id);
+    const wholes = lacking.flatMap((index) => mapped[index] ?? []);
+    const ids = [...wholes, ...plan.outputs].map(({ id }) => id);
     const run = homes.open(
       runId(this.#request.tensors.sha256, ['step', ...ids, ...homes.generation]),
     );

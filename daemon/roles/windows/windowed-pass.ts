@@ -168,13 +168,13 @@ export class WindowedPass {
   async #read(key: string, into: Uint8Array): Promise<void> {
     const held = this.#held?.get(key);
     if (held === undefined) await this.#activations.read(key, into);
-    else into.set(held);
+    else await this.#ports.kernels.copy(into, held);
   }
 
   async #write(key: string, state: Uint8Array): Promise<void> {
     if (this.#held === undefined) return await this.#activations.write(key, state);
     const copy = borrowBuffer(state.length);
-    copy.set(state);
+    await this.#ports.kernels.copy(copy, state);
     this.#held.add(key, copy);
   }
 
