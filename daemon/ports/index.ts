@@ -171,6 +171,8 @@ export interface ForwardKernels {
     into: Float32Array,
     isRounded?: boolean,
   ): Promise<void>;
+  /** Unmaps all prepared layers on another thread, which `close` would do on this one. They cannot run afterwards. */
+  unload?(): Promise<void>;
   close(): void;
 }
 

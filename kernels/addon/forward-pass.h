@@ -59,6 +59,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
                         InstanceMethod<&ForwardBorder::RunUbatch>("run"),
                         InstanceMethod<&ForwardBorder::RunTuned>("runTuned"),
                         InstanceMethod<&ForwardBorder::Release>("release"),
+                        InstanceMethod<&ForwardBorder::Unload>("unload"),
                         InstanceMethod<&ForwardBorder::EmbedTokens>("embed"),
                         InstanceMethod<&ForwardBorder::CancelTask>("cancel"),
                         InstanceMethod<&ForwardBorder::SelfTest>("selfTest"),
@@ -148,6 +149,10 @@ class ForwardBorder : public Promising<ForwardBorder> {
     size_t layer = 0;
     if (ReadInteger(call[0], 0, kIntegerMax, layer)) layers_.erase(layer);
     return call.Env().Undefined();
+  }
+
+  Napi::Value Unload(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<UnloadTask>(call.Env(), tools_, layers_), call[0]).promise;
   }
 
   Napi::Value CancelTask(const Napi::CallbackInfo& call) { return Cancel(call); }

@@ -5,6 +5,8 @@
 
 #include <string.h>
 
+#include <utility>
+
 #include "addon/layer-spec.h"
 #include "addon/system-calls.h"
 #include "cpu/backward/tuned-layer.h"
@@ -81,6 +83,23 @@ class PrepareTask : public ForwardTask {
   size_t& last_;
   const std::shared_ptr<PreparedLayer> layer_ = std::make_shared<PreparedLayer>();
   LoadReply reply_;
+};
+
+// Frees all layers and idle buffers. Unmapping a gigabyte takes a tenth of a second or more.
+class UnloadTask : public ForwardTask {
+ public:
+  UnloadTask(Napi::Env env, const ForwardTools& tools, PreparedLayers& layers)
+      : ForwardTask(env, tools), layers_(std::exchange(layers, {})) {}
+
+  std::string Read(const Napi::Value&) { return ""; }
+
+  void Run(Worker&) override {
+    layers_.clear();
+    tools_.pool->Clear();
+  }
+
+ private:
+  PreparedLayers layers_;
 };
 
 // A micro-batch that passes a prepared layer.

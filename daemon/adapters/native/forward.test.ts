@@ -405,6 +405,21 @@ test.runIf(process.platform === 'linux')('a layer keeps no file open', async () 
   prepared.close();
 });
 
+test.runIf(process.platform === 'linux')(
+  'unloading unmaps all layers, after their jobs',
+  async () => {
+    const own = mkdtempSync(join(directory, 'unloaded-'));
+    const prepared = await prepare(forward, writeSmallLayer(own));
+    const job = jobOf(prepared, ubatchOf(1, 2));
+    const running = prepared.run(job);
+    await forward.unload?.();
+    expect(await running).toEqual({ bad: [] });
+    expect(readFileSync('/proc/self/maps', 'utf8')).not.toContain(own);
+    await expect(prepared.run(job)).rejects.toThrow(TypeError);
+    prepared.close();
+  },
+);
+
 test('a file that becomes shorter between two micro-batches is a fault, not a crash', async () => {
   const shrinking = mkdtempSync(join(directory, 'shrinking-'));
   const prepared = await prepare(forward, writeSmallLayer(shrinking));

@@ -52,6 +52,7 @@ interface NativeForward {
   run(job: object): Ticketed<number[]>;
   runTuned(job: object): Ticketed<number[]>;
   release(layer: number): void;
+  unload(): Promise<void>;
   embed(job: object): Promise<void>;
   cancel(ticket: number): void;
   /** The name of an operation that gives wrong bits, if there is one. */
@@ -129,6 +130,7 @@ export function loadForward({ planRegisters, ...options }: ForwardOptions): Forw
         stored.close();
       }
     },
+    unload: () => native.unload(),
     close: () => native.close(),
   };
 }

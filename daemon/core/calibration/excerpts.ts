@@ -8,24 +8,34 @@ const EXCERPT_TOKENS_MIN = 96;
 // Coprime, so that successive excerpts come from all parts of their samples.
 const [PLACE_STEP, PLACES] = [5, 8];
 
-type LazySample = () => Promise<Int32Array>;
-
 /** The number of chunks that a text of excerpts has by default. */
 export function excerptChunks(chunkTokens: number): number {
   return Math.max(CHUNKS_MIN, Math.ceil(DEFAULT_TOKENS / chunkTokens));
 }
 
 /**
- * Excerpts with at least `tokens` ids together, unless the samples have fewer; then they stay whole.
- * @param samples each returns its ids, and is called only if they are needed
+ * Evenly spaced samples, more of them each time and all of them last. Excerpts come from the first selection that
+ * `hasEnoughTokens`, so the other samples need not be tokenized.
  */
-export async function takeExcerpts(
-  samples: readonly LazySample[],
+export function* selectSamples<Sample>(
+  samples: readonly Sample[],
   tokens: number,
-): Promise<Int32Array[]> {
-  const chosen = await chooseSamples(samples, tokens);
-  const limit = lengthLimit(chosen, tokens);
-  return chosen.map((ids, at) => {
+): Generator<readonly Sample[]> {
+  for (let count = Math.ceil(tokens / EXCERPT_TOKENS_MIN); count < samples.length; count++) {
+    yield samples.filter((_, at) => (at * count) % samples.length < count);
+  }
+  yield samples;
+}
+
+/** Whether even the shortest excerpts of these samples give the tokens. */
+export function hasEnoughTokens(samples: readonly Int32Array[], tokens: number): boolean {
+  return totalUpTo(samples, EXCERPT_TOKENS_MIN) >= tokens;
+}
+
+/** Excerpts with at least `tokens` ids together, unless the samples have fewer; then they stay whole. */
+export function takeExcerpts(samples: readonly Int32Array[], tokens: number): Int32Array[] {
+  const limit = lengthLimit(samples, tokens);
+  return samples.map((ids, at) => {
     const spare = Math.max(0, ids.length - limit);
     const start = Math.floor((spare * ((at * PLACE_STEP) % PLACES)) / (PLACES - 1));
     return ids.subarray(start, start + limit);
@@ -34,20 +44,6 @@ export async function takeExcerpts(
 
 const totalUpTo = (samples: readonly Int32Array[], limit: number): number =>
   samples.reduce((sum, { length }) => sum + Math.min(length, limit), 0);
-
-/** All, or as few, evenly spaced, as fill the tokens with the shortest excerpts. */
-async function chooseSamples(
-  samples: readonly LazySample[],
-  tokens: number,
-): Promise<Int32Array[]> {
-  for (let count = Math.ceil(tokens / EXCERPT_TOKENS_MIN); ; count++) {
-    const chosen: Int32Array[] = [];
-    for (const [at, sample] of samples.entries()) {
-      if ((at * count) % samples.length < count) chosen.push(await sample());
-    }
-    if (count >= samples.length || totalUpTo(chosen, EXCERPT_TOKENS_MIN) >= tokens) return chosen;
-  }
-}
 
 /** The shortest that gives the tokens. */
 function lengthLimit(samples: readonly Int32Array[], tokens: number): number {

@@ -2,9 +2,9 @@ import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { medianOf } from './median.ts';
 
-test('equals the middle of the sorted numbers, which it leaves unchanged', () => {
+test('equals the middle of the sorted numbers, which it leaves unchanged', async () => {
   const number = fc.oneof(fc.float({ min: 0, noNaN: true }), fc.integer({ min: 0, max: 3 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(number, { maxLength: 300, size: 'max' }), (list) => {
       const numbers = Float32Array.from(list);
       expect(medianOf(numbers)).toBe(numbers.toSorted()[list.length >> 1] ?? 0);

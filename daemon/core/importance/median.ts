@@ -10,19 +10,28 @@ export function medianOf(numbers: Float32Array): number {
   let [low, high] = [0, values.length - 1];
   for (let round = 0; low < high; round++) {
     if (round === ROUNDS_MAX) return values.sort()[middle] ?? 0;
-    const pivot = values[middle] ?? 0;
-    let up = low;
-    let down = high;
-    while (up <= down) {
-      while ((values[up] ?? 0) < pivot) up++;
-      while ((values[down] ?? 0) > pivot) down--;
-      if (up > down) break;
-      const swapped = values[up] ?? 0;
-      values[up++] = values[down] ?? 0;
-      values[down--] = swapped;
-    }
+    const [down, up] = partition(values, low, high, values[middle] ?? 0);
     if (down < middle) low = up;
     if (up > middle) high = down;
   }
   return values[middle] ?? 0;
+}
+
+/** @returns the last index of the values up to the pivot, and the first of those from the pivot on */
+function partition(
+  values: Float32Array,
+  low: number,
+  high: number,
+  pivot: number,
+): [number, number] {
+  let [up, down] = [low, high];
+  while (up <= down) {
+    while ((values[up] ?? 0) < pivot) up++;
+    while ((values[down] ?? 0) > pivot) down--;
+    if (up > down) break;
+    const swapped = values[up] ?? 0;
+    values[up++] = values[down] ?? 0;
+    values[down--] = swapped;
+  }
+  return [down, up];
 }

@@ -7,9 +7,10 @@
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { TextKind } from '../../../proto/events/score.ts';
 import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
-import { takeExcerpts } from '../../core/calibration/excerpts.ts';
+import { hasEnoughTokens, selectSamples, takeExcerpts } from '../../core/calibration/excerpts.ts';
 import type { Sample } from '../../core/calibration/samples.ts';
 import { MIX } from '../../core/calibration/text-blend.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { once } from '../../util/once.ts';
 
 interface Mixing {
@@ -68,11 +69,26 @@ async function* partsOf(
     for (const sample of samples) yield await encode(sample);
     return;
   }
-  const whole = samples.map((sample) => once(() => encode(sample)));
   const inRound = (count: number) => turns.slice(0, count).filter((turn) => turn === kind).length;
   const rounds = Math.floor(excerptChunks / turns.length);
   const chunks = rounds * inRound(turns.length) + inRound(excerptChunks % turns.length);
-  yield* await takeExcerpts(whole, chunks * chunkTokens);
+  const tokens = chunks * chunkTokens;
+  yield* takeExcerpts(await encodeSelected(samples, tokens, encode), tokens);
+}
+
+/** The ids of as few samples as give excerpts with so many tokens. */
+async function encodeSelected(
+  samples: readonly Sample[],
+  tokens: number,
+  encode: Mixing['encode'],
+): Promise<Int32Array[]> {
+  const encoders = samples.map((sample) => once(() => encode(sample)));
+  let selected: Int32Array[] = [];
+  for (const selection of selectSamples(encoders, tokens)) {
+    selected = await mapConcurrently(selection, 1, (encoder) => encoder());
+    if (hasEnoughTokens(selected, tokens)) break;
+  }
+  return selected;
 }
 
 async function* chunksOf(

@@ -217,7 +217,7 @@ export class MeasureCoordinator {
     this.machines.stop(this.#isAbandoned || isSealed);
     await this.#offloaded?.stop(isSealed);
     await this.#busy.ended();
-    this.own.close();
+    await this.own.close();
     const { holds, paces } = this.#measurement;
     const { model } = this.#of;
     const isLast = layerRange(this.#of).to >= model.layers.length;

@@ -22,7 +22,7 @@ export interface OwnStage {
   readonly input: PassInput;
   readonly stage: Stage;
   readonly kept: BlobStore;
-  readonly close: () => void;
+  readonly close: () => Promise<void>;
 }
 
 // Embeddings are a small part of the work. Beside a graphics card their projections are not, so it takes those too.
@@ -35,7 +35,8 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts, processor: Sema
     { ...ports, kept, processor, memoryBytes: ports.offer.memoryBytes },
     { run: of.run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
   );
-  const close = (): void => {
+  const close = async (): Promise<void> => {
+    await stage.unload();
     stage.close();
     closeWeights();
   };

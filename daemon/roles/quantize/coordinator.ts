@@ -16,7 +16,6 @@ import type { WantedTask } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { limitTexts } from '../../core/schedule/balance.ts';
 import { Schedule, type ScheduleEvent } from '../../core/schedule/schedule.ts';
-import type { Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { allEnded, TaskGroup } from '../../util/task-group.ts';
@@ -25,14 +24,22 @@ import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
 import { Machines } from '../shared/machines.ts';
-import { isRefining, LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
+import {
+  isRefining,
+  LOCAL_PEER,
+  localOffer,
+  offerOf,
+  plannedShares,
+  soloOffer,
+} from '../shared/offers.ts';
 import type { BlocksShare, BlocksWork } from '../shared/provenance.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
 import { OpenLeases } from './open-leases.ts';
+import { runOwnLease } from './own-lease.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
 import { Rechecks } from './rechecks.ts';
-import { type Made, Results } from './results.ts';
+import { Results } from './results.ts';
 import { TaskLeases } from './task-leases.ts';
 
 export type { CoordinatorParts, OwnWork, RunCoordination } from './coordinator-parts.ts';
@@ -80,7 +87,7 @@ export class Coordinator {
     this.#machines = new Machines<Lease, typeof COUNTS>({
       cluster,
       expelled: parts.provenance.expelled,
-      own: (work) => this.#makeHere(work),
+      own: (work) => runOwnLease(work, parts),
       blobs: this.#leases,
       counts: COUNTS,
       stop: this.#stop,
@@ -88,7 +95,7 @@ export class Coordinator {
         const peers = machines.map(({ peer, connected }) =>
           connected
             ? offerOf(connected, parts.plan, outputBytes?.get(peer))
-            : localOffer(parts.offer, parts.plan),
+            : (cluster ? localOffer : soloOffer)(parts.offer, parts.plan),
         );
         this.#feed({ kind: 'peers-joined', peers });
         this.#noticeLimit();
@@ -253,9 +260,8 @@ export class Coordinator {
       else this.#ended.resolve();
     }
     for (const [peer, tasks] of leased) {
-      const batches =
-        peer === LOCAL_PEER ? tasks.map((task) => [task]) : batchTasks(this.#parts.plan, tasks);
-      for (const batch of batches) this.#busy.add(this.#lease(peer, batch));
+      for (const batch of batchTasks(this.#parts.plan, tasks))
+        this.#busy.add(this.#lease(peer, batch));
     }
   }
 
@@ -335,23 +341,6 @@ export class Coordinator {
       throw new RefusedError('it did not report what it downloaded');
     }
     for (const task of tasks) proof?.used(peer, task);
-  }
-
-  async #makeHere({ request, signal, answer }: Work<Lease>): Promise<void> {
-    const { runner, source, proof, moments } = this.#parts;
-    const [leased] = request.tasks;
-    assert(leased !== undefined && request.tasks.length === 1, 'local tasks are not batched');
-    const task = this.#task(leased.task);
-    const units = new Set(leased.extents.map(({ unit }) => unit));
-    const wanted = task.extents.flatMap(({ unit }, index) => (units.has(unit) ? [index] : []));
-    const make = (filled: Task): Promise<void> =>
-      runner.run(filled, wanted, proof ?? source, signal, (extents) => {
-        const made = extents.map(({ extent, bytes: content, digest, sum }): Made => {
-          return { unit: task.extents[extent]?.unit ?? '', digest: digest.slice(), content, sum };
-        });
-        return answer({ kind: 'lease', made, signature: new Uint8Array() });
-      });
-    await (leased.moments && moments ? moments.cache.use(task, make) : make(task));
   }
 
   async #write(

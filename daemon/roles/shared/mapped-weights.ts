@@ -54,6 +54,7 @@ export function guardMappedWeights(kernels: ForwardKernels): ForwardKernels {
         throw error;
       }
     },
+    unload: async () => await kernels.unload?.(),
     close: () => kernels.close(),
   };
 }

@@ -5,6 +5,7 @@
  */
 
 import type { GraphicsCard } from '../../../proto/peer/peer-messages.ts';
+import { ROW_GROUP_BYTES_MAX } from '../../core/models/row-groups.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import {
   type Cpu,
@@ -40,6 +41,9 @@ export interface PlannedShare {
 /** The coordinator's name for itself in its reports. */
 export const LOCAL_PEER = 'local';
 
+// So many experts of a small model have the bytes of one large task.
+const SOLO_BATCH_TASKS = 8;
+
 /** Of this machine, or of a connected one. */
 export function devicesOf(machine: Offer | ConnectedPeer): Devices {
   if ('hello' in machine) return { cpu: machine.hello, cards: machine.cards?.() ?? [] };
@@ -62,6 +66,22 @@ export function localOffer(offer: Offer, plan: Pick<Plan, 'tasks'>): PeerOffer {
     peer: LOCAL_PEER,
     memoryBytes: offer.memoryBytes,
     diskBytes: Number.MAX_SAFE_INTEGER,
+  };
+}
+
+/**
+ * Without a cluster no other machine waits for a task, so small ones start in batches, which cost the main thread
+ * less. They share the memory that large tasks would take.
+ */
+export function soloOffer(offer: Offer, plan: Pick<Plan, 'tasks'>): PeerOffer {
+  const single = localOffer(offer, plan);
+  const largest = plan.tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 0);
+  const memoryBytes = single.leasesMax * Math.max(largest, ROW_GROUP_BYTES_MAX);
+  return {
+    ...single,
+    leaseBatch: SOLO_BATCH_TASKS,
+    leasesMax: single.leasesMax + 2 * SOLO_BATCH_TASKS,
+    memoryBytes: Math.min(single.memoryBytes, memoryBytes),
   };
 }
 

@@ -152,9 +152,21 @@ export class Stage {
     });
   }
 
+  /** Does the slow part of `close` without blocking the event loop. Call it when no lease is running. */
+  async unload(): Promise<void> {
+    const unloading = this.#kernels.unload?.();
+    // This cancels layers that are still being prepared, which it would wait for.
+    this.#closeVariants();
+    await unloading;
+  }
+
   close(): void {
-    for (const index of [...this.#variants.keys()]) this.#closeVariant(index);
+    this.#closeVariants();
     this.#kernels.close();
+  }
+
+  #closeVariants(): void {
+    for (const index of [...this.#variants.keys()]) this.#closeVariant(index);
   }
 
   /** Runs a lease with the weights of its variant. Those of variants that no lease runs are closed. */
