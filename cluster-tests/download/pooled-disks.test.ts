@@ -238,7 +238,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       expect(await expectSameResults(run)).toBeLessThanOrEqual(1.35);
     });
 
-    test('the layers of a lost worker are streamed', async () => {
+    soakTest('the layers of a lost worker are streamed', async () => {
       const {
         disk,
         workers: [worker],

@@ -20,6 +20,7 @@ import {
   version,
 } from '../support/install/test-package.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { type Installation, installInto, runInstalled, statusOf, typeOn, WAIT } from './lab.ts';
 
 const scratch = await makeScratch('upgrade');
@@ -79,38 +80,45 @@ test('a member upgrades by command or by itself, a guest never, and nobody goes 
   await expect(statusOf({ data: at('mini') })).rejects.toThrow();
 }, 400_000);
 
-test('a member gets the newer Node that its upgrade needs', async () => {
-  // Each Node in an installer's folder, where only a download puts one, calls itself 99.
-  writeFileSync(
-    at('node-99.cjs'),
-    `if (process.execPath.includes('/lib/quantd/')) Object.defineProperty(process.versions, 'node', { value: '99.0.0' });`,
-  );
-  addBuild(at('mirror'), '99.0.0', `linux-${process.arch}`, process.execPath);
-  const mirror = await serveFolder(at('mirror'));
-  onTestFinished(() => mirror.stop());
-  const variables = { NODE_OPTIONS: `-r ${at('node-99.cjs')}`, QUANTD_NODE_MIRROR: mirror.url };
-  const newer = editPackage(at('newer.tgz'), (folder) => {
-    const edit = (file: string, from: RegExp, to: string) =>
-      writeFileSync(join(folder, file), readFileSync(join(folder, file), 'utf8').replace(from, to));
-    edit('package.json', /">=[\d.]+"/, '">=99.0.0"');
-    edit('cli/installer/install.sh', /^node_line=.*/m, 'node_line=99');
-    writeFileSync(at('install-99.sh'), readFileSync(join(folder, 'cli/installer/install.sh')));
-  });
-  const owner = installInto(at('owner-home'), newer, { script: at('install-99.sh'), variables });
-  const member = installInto(at('member-home'), makeOldPackage(at('older.tgz')), { variables });
-  const start = (installed: Installation, name: string, ...args: string[]) =>
-    startDaemon([...args, '--name', name, '--threads', '1'], { ...installed, data: at(name) });
-  const before = await start(member, 'owner', 'up', '--listen', '127.0.0.1:0');
-  const joined = await start(member, 'member', 'join', before.token);
-  await before.stop();
-  const after = await start(owner, 'owner', 'up', '--listen', '127.0.0.1:0');
-  const ownNode = at('member-home/.local/lib/quantd/node/node');
-  expect(existsSync(ownNode)).toBe(false);
+soakTest(
+  'a member gets the newer Node that its upgrade needs',
+  async () => {
+    // Each Node in an installer's folder, where only a download puts one, calls itself 99.
+    writeFileSync(
+      at('node-99.cjs'),
+      `if (process.execPath.includes('/lib/quantd/')) Object.defineProperty(process.versions, 'node', { value: '99.0.0' });`,
+    );
+    addBuild(at('mirror'), '99.0.0', `linux-${process.arch}`, process.execPath);
+    const mirror = await serveFolder(at('mirror'));
+    onTestFinished(() => mirror.stop());
+    const variables = { NODE_OPTIONS: `-r ${at('node-99.cjs')}`, QUANTD_NODE_MIRROR: mirror.url };
+    const newer = editPackage(at('newer.tgz'), (folder) => {
+      const edit = (file: string, from: RegExp, to: string) =>
+        writeFileSync(
+          join(folder, file),
+          readFileSync(join(folder, file), 'utf8').replace(from, to),
+        );
+      edit('package.json', /">=[\d.]+"/, '">=99.0.0"');
+      edit('cli/installer/install.sh', /^node_line=.*/m, 'node_line=99');
+      writeFileSync(at('install-99.sh'), readFileSync(join(folder, 'cli/installer/install.sh')));
+    });
+    const owner = installInto(at('owner-home'), newer, { script: at('install-99.sh'), variables });
+    const member = installInto(at('member-home'), makeOldPackage(at('older.tgz')), { variables });
+    const start = (installed: Installation, name: string, ...args: string[]) =>
+      startDaemon([...args, '--name', name, '--threads', '1'], { ...installed, data: at(name) });
+    const before = await start(member, 'owner', 'up', '--listen', '127.0.0.1:0');
+    const joined = await start(member, 'member', 'join', before.token);
+    await before.stop();
+    const after = await start(owner, 'owner', 'up', '--listen', '127.0.0.1:0');
+    const ownNode = at('member-home/.local/lib/quantd/node/node');
+    expect(existsSync(ownNode)).toBe(false);
 
-  const upgrade = async () => (await runInstalled(member, at('member'), 'upgrade')).output;
-  await expect.poll(upgrade, WAIT).toContain(`upgraded quantd from ${OLD_VERSION} to ${version}`);
-  await expect.poll(async () => connectedNames(await after.view()), WAIT).toEqual(['member']);
-  expect(existsSync(ownNode)).toBe(true);
-  await joined.stop();
-  expect(await joined.ended).toBe(0);
-}, 400_000);
+    const upgrade = async () => (await runInstalled(member, at('member'), 'upgrade')).output;
+    await expect.poll(upgrade, WAIT).toContain(`upgraded quantd from ${OLD_VERSION} to ${version}`);
+    await expect.poll(async () => connectedNames(await after.view()), WAIT).toEqual(['member']);
+    expect(existsSync(ownNode)).toBe(true);
+    await joined.stop();
+    expect(await joined.ended).toBe(0);
+  },
+  400_000,
+);
