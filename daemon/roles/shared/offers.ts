@@ -41,7 +41,7 @@ export interface PlannedShare {
 /** The coordinator's name for itself in its reports. */
 export const LOCAL_PEER = 'local';
 
-// So many experts of a small model have the bytes of one large task.
+// Eight experts of a small model have as many bytes as one large task.
 const SOLO_BATCH_TASKS = 8;
 
 /** Of this machine, or of a connected one. */
