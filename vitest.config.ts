@@ -46,7 +46,7 @@ const onlineTests = [
   'cluster-tests/platforms/wine.test.ts',
 ];
 // Node parses these certificates whenever a process starts, and the other tests stay on loopback.
-// They also start thousands of commands and daemons, each of which would compile its bundle again.
+// Without the cache, every command and daemon that a test starts would compile its bundle again.
 const env = { NODE_EXTRA_CA_CERTS: '', NODE_COMPILE_CACHE: resolve('build/compile-cache') };
 // The launcher then calls itself `quantd` in the commands that it prints, as an installed one does.
 const PATH = [process.env['PATH'], resolve('cli')].join(delimiter);

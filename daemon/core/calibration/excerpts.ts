@@ -14,8 +14,8 @@ export function excerptChunks(chunkTokens: number): number {
 }
 
 /**
- * Evenly spaced samples, more of them each time and all of them last. Excerpts come from the first selection that
- * `hasEnoughTokens`, so the other samples need not be tokenized.
+ * Yields ever larger selections of evenly spaced samples, and finally all samples. Excerpts come from the first
+ * selection that has enough tokens, so the other samples need not be tokenized.
  */
 export function* selectSamples<Sample>(
   samples: readonly Sample[],

@@ -162,7 +162,6 @@ function readPlain<Element>(
   });
 }
 
-/** Strings are validated once, and decoded when they are used. */
 function listStarts(cursor: HeaderCursor, key: string, count: number): Uint32Array {
   const starts = new Uint32Array(count);
   for (let i = 0; i < count; i++) {
@@ -172,6 +171,7 @@ function listStarts(cursor: HeaderCursor, key: string, count: number): Uint32Arr
   return starts;
 }
 
+/** Strings are validated at once, and decoded when they are used. */
 function readTexts(cursor: HeaderCursor, key: string, count: number): Elements<string> {
   const start = cursor.at;
   for (let i = 0; i < count; i++) cursor.skipText(key);

@@ -121,8 +121,6 @@ function ratio(over: number, under: number): number {
   return under > 0 ? over / under : 0;
 }
 
-const SERIES = Float64Array.of(17, 15, 13, 11, 9, 7, 5, 3, 1).map((k) => 1 / k);
-
 /**
  * The logarithm of a positive number, to about 14 digits. The one in forward/rope-angles.ts is too slow for
  * millions.
@@ -135,6 +133,6 @@ function ln(x: number): number {
   for (; rest < Math.SQRT1_2; doublings--) rest *= 2;
   const z = (rest - 1) / (rest + 1);
   let series = 0;
-  for (let k = 0; k < SERIES.length; k++) series = (SERIES[k] ?? 0) + series * z * z;
+  for (let k = 17; k > 0; k -= 2) series = 1 / k + series * z * z;
   return doublings * Math.LN2 + 2 * z * series;
 }

@@ -2,7 +2,14 @@ import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
 import type { Statistic } from '../models/forward.ts';
-import { addFixed, fixedOf, SUM_END, toBinary32, writeFixed } from './fixed-point.ts';
+import {
+  addFixed,
+  fixedOf,
+  SUM_END,
+  signedToBinary32,
+  toBinary32,
+  writeFixed,
+} from './fixed-point.ts';
 import { SUM_BYTES } from './statistics.ts';
 
 const statistics: readonly Statistic[] = [
@@ -66,7 +73,7 @@ describe('fixed point to binary32', () => {
   test('rounds to nearest', async () => {
     await fc.assert(
       fc.property(fc.array(anySum, { minLength: 1, maxLength: 20 }), (values) => {
-        expect([...toBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
+        expect([...signedToBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
       }),
       { numRuns: 2000 },
     );
@@ -74,8 +81,13 @@ describe('fixed point to binary32', () => {
 
   test('is exact at word boundaries', () => {
     const values = [0n, 1n, 2n ** 32n - 1n, 2n ** 53n, 2n ** 63n, 2n ** 64n, 2n ** 85n, 2n ** 126n];
-    values.push(...values.map((value) => -value), -(2n ** 127n));
     expect([...toBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
+    const negated = [...values.map((value) => -value), -(2n ** 127n)];
+    expect([...signedToBinary32(bytesOf(negated))]).toEqual(negated.map(slowBinary32));
+  });
+
+  test('refuses a negative sum of squares', () => {
+    expect(() => toBinary32(bytesOf([1n, -1n]))).toThrow('a sum of squares is not negative');
   });
 });
 

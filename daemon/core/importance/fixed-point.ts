@@ -74,10 +74,18 @@ export function writeFixed(
 const RELATIVE_ERROR_MAX = 2 ** -50;
 
 /**
- * Sums of either sign in binary32, each rounded once, nearest even.
- * @param sums SUM_BYTES each
+ * Sums in binary32, each rounded once, nearest even.
+ * @param sums SUM_BYTES each, none negative
  */
 export function toBinary32(sums: Uint8Array): Float32Array {
+  const numbers = signedToBinary32(sums);
+  for (let i = 0; i < numbers.length; i++)
+    assert((numbers[i] ?? 0) >= 0, 'a sum of squares is not negative');
+  return numbers;
+}
+
+/** The same for sums of either sign. */
+export function signedToBinary32(sums: Uint8Array): Float32Array {
   const view = viewOf(sums);
   const numbers = new Float32Array(sums.length / SUM_BYTES);
   for (let i = 0; i < numbers.length; i++) {

@@ -9,7 +9,7 @@
  */
 
 import type { Statistic } from '../models/forward.ts';
-import { toBinary32 } from './fixed-point.ts';
+import { signedToBinary32, toBinary32 } from './fixed-point.ts';
 import type { MatrixEntry } from './importance-matrix.ts';
 import { readCounts, viewStatistics } from './statistics.ts';
 
@@ -25,7 +25,7 @@ export function layerEntries({ statistics, bytes }: MeasuredLayer): MatrixEntry[
   return viewStatistics(statistics, bytes).flatMap(({ statistic, sums, signed, counts }) => {
     const { names, columns, matrices } = statistic;
     const numbers = { columns, matrices, sums: toBinary32(sums), counts: readCounts(counts) };
-    const more = statistic.isSigned && { signed: toBinary32(signed) };
+    const more = statistic.isSigned && { signed: signedToBinary32(signed) };
     return names.map((name) => ({ name, ...numbers, ...more }));
   });
 }

@@ -76,7 +76,7 @@ async function* partsOf(
   yield* takeExcerpts(await encodeSelected(samples, tokens, encode), tokens);
 }
 
-/** The ids of as few samples as give excerpts with so many tokens. */
+/** Encodes the first selection of samples that has enough tokens. No sample is encoded twice. */
 async function encodeSelected(
   samples: readonly Sample[],
   tokens: number,

@@ -155,7 +155,7 @@ export class Stage {
   /** Does the slow part of `close` without blocking the event loop. Call it when no lease is running. */
   async unload(): Promise<void> {
     const unloading = this.#kernels.unload?.();
-    // This cancels layers that are still being prepared, which it would wait for.
+    // Unloading waits for layers that are still being prepared, so they are cancelled.
     this.#closeVariants();
     await unloading;
   }
