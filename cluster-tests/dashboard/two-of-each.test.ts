@@ -100,7 +100,9 @@ describe.skipIf(requireOrSkip('two drives in a browser', whyNoBrowser))('the pag
     await withSmallDisk(desk.data, '200m', async (system) => {
       const daemon = await startDaemon(['up', '--listen', '127.0.0.1:0'], desk);
       system.fill(SPACE_BYTES);
-      const args = ['quantize', OPEN_MODEL, '--type', 'Q8_0', '--out', desk.outputs, '--json'];
+      // The restarted daemon resumes the run by itself, and would remove the folder at any moment.
+      const options = ['--type', 'Q8_0', '--keep-source', '--out', desk.outputs, '--json'];
+      const args = ['quantize', OPEN_MODEL, ...options];
       const hasDownload = (): boolean =>
         listWorkFolders(desk.outputs).some((path) =>
           readdirSync(path, { recursive: true }).some((file) => file.includes('config.json')),
@@ -111,7 +113,7 @@ describe.skipIf(requireOrSkip('two drives in a browser', whyNoBrowser))('the pag
       expect((await mustRunQuantd(['clean', '--dry-run', '--json'], desk)).stdout).toContain(
         folder,
       );
-      const resumed = await mustRunQuantd([...args, '--keep-source'], desk);
+      const resumed = await mustRunQuantd(args, desk);
       expect(resumed.stdout).not.toContain('keeps its downloads');
       expect(listWorkFolders(desk.outputs)).toEqual([folder]);
       await mustRunQuantd(['clean', '--all'], desk);
