@@ -278,19 +278,12 @@ export function bundledDaemon(): string {
   return fileURLToPath(new URL('./daemon.mjs', import.meta.url));
 }
 
-/**
- * V8 counts the buffers of the network as heap. By default it then marks the whole heap (about 35 ms of CPU) at
- * least once a second while activations are transferred: 5 % on two single-core machines. Letting the heap grow
- * to three times its live size makes that negligible, for 20 MB more memory.
- */
-const HEAP_OPTIONS = ['--heap-growing-percent=200'];
-
 /** Node's HTTP client otherwise reserves 10 GB of addresses, and crashes under `ulimit -v`. */
 const WASM_OPTIONS = ['--disable-wasm-trap-handler'];
 
 async function nodeArgs(script: string, notify: Notify): Promise<string[]> {
   const addon = await provideKernels(dirname(script), cacheDirectory, notify);
-  return [...HEAP_OPTIONS, ...WASM_OPTIONS, script, '--addon', addon];
+  return [...WASM_OPTIONS, script, '--addon', addon];
 }
 
 /** The daemon has its own process group: the command gets Ctrl-C, and tells the daemon what to do. */

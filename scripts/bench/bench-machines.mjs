@@ -16,8 +16,6 @@ const NEW_THREADS_MS = 100;
 // A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
 const MTU = 32_000;
 const START_MS_MAX = 600_000;
-// cli/client/daemon.ts starts every daemon with this option.
-const HEAP_OPTION = '--heap-growing-percent=200';
 const HUB_ADDRESS = '10.77.0.254';
 // quantd leaves this much of a disk free.
 const RESERVE_BYTES = 64 * 2 ** 20;
@@ -81,7 +79,7 @@ export class Home {
   /** Starts a daemon without a cluster, as a command does. Only such a one overlaps its windows. */
   async startAlone() {
     const daemon = join(this.#options.program, '../../build/daemon.mjs');
-    await this.#startDaemon(await this.#addFirstMachine(), [HEAP_OPTION, daemon]);
+    await this.#startDaemon(await this.#addFirstMachine(), [daemon]);
   }
 
   /** @param {{ speed?: number }} options */
