@@ -7,7 +7,7 @@
  * @module-tag long
  */
 
-import { cpSync, existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
@@ -23,6 +23,7 @@ import {
   untilCluster,
 } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
+import { copyProgram } from '../support/copy-program.ts';
 import { type LocalDht, makeDirectory } from '../support/network/local-dht.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
@@ -176,12 +177,7 @@ test('an invite with unreachable LAN addresses works only with --internet', asyn
 });
 
 test('--internet works from the bundle alone, without node_modules', async () => {
-  const copy = join(scratch.path, 'a copy');
-  const filter = (file: string): boolean => !file.includes('/build/package');
-  for (const part of ['cli/quantd', 'package.json', 'build']) {
-    cpSync(join(root, part), join(copy, part), { recursive: true, filter });
-  }
-  const program = [process.execPath, join(copy, 'cli/quantd')];
+  const program = [process.execPath, copyProgram(join(scratch.path, 'a copy'))];
   const words = ['up', '--internet', '--dht', directory.node, '--threads', '1'];
   const data = join(scratch.path, 'bare');
   const daemon = await startDaemon(words, { data, program });

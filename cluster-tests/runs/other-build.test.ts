@@ -8,7 +8,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -16,6 +16,7 @@ import { readSelfTests } from '../../kernels/self-tests.mjs';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
+import { copyProgram } from '../support/copy-program.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4');
@@ -26,13 +27,7 @@ let scratch: Awaited<ReturnType<typeof makeScratch>>;
 const at = (...names: string[]): string => join(scratch.path, ...names);
 beforeAll(async () => {
   scratch = await makeScratch('other-build');
-  mkdirSync(at('program'));
-  // Other tests make packages in the same folder meanwhile.
-  const filter = (path: string): boolean => !/build\/(package|prebuilds|nodes)$/.test(path);
-  for (const name of ['build', 'cli', 'package.json']) {
-    cpSync(join(root, name), at('program', name), { recursive: true, filter });
-  }
-  symlinkSync(join(root, 'node_modules'), at('program', 'node_modules'));
+  copyProgram(at('program'));
   const { types, operations } = readSelfTests();
   const { silu, 'product I8': product } = operations;
   const chunks = at('program', 'build', 'chunks');

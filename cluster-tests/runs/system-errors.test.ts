@@ -20,6 +20,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { launcher, root } from '../support/built.ts';
 import { startRun } from '../support/cluster-run.ts';
+import { copyProgram } from '../support/copy-program.ts';
 import { imatrixArgs, measuredPast } from '../support/imatrix-run.ts';
 import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';
 import {
@@ -95,13 +96,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
 
   test('reports an unwritable output folder, and a missing home directory', () => {
     // Where anyone may run it, wherever this checkout lies.
-    const program = at('program');
-    for (const part of ['build', 'cli']) {
-      cpSync(join(root, part), join(program, part), {
-        recursive: true,
-        filter: (path) => !/package|prebuilds|\.test\.ts$/.test(path.slice(root.length)),
-      });
-    }
+    const copy = copyProgram(at('program'));
     chmodSync(scratch.path, 0o755);
     cpSync(join(root, 'fixtures/tiny-gemma4'), at('source'), { recursive: true });
     mkdirSync(at('theirs'));
@@ -114,8 +109,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
       const { HOME: _, QUANTD_DATA: __, XDG_DATA_HOME: ___, ...environment } = process.env;
       const env = { ...environment, ...(data === undefined ? {} : { QUANTD_DATA: data }) };
       const user = { uid: 54_321, gid: 54_321, cwd: '/' };
-      const quantd = [join(program, 'cli/quantd'), ...more];
-      return spawnSync(process.execPath, quantd, { encoding: 'utf8', env, ...user });
+      return spawnSync(process.execPath, [copy, ...more], { encoding: 'utf8', env, ...user });
     };
     const wanted = ['quantize', at('source'), '--type', 'Q8_0', '--out', at('theirs')];
     const refused = run(wanted, at('own/data'));
