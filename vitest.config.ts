@@ -26,10 +26,10 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/simulator/seeds-{2,3,4}.test.ts');
 }
 
-// These spend much of their time waiting for timers: see scripts/testing/run-tests.mjs. Each has its own process.
-const networkTests = [
+// These spend much of their time waiting for timers or a browser: see scripts/testing/run-tests.mjs. Each has its own process.
+const waitingTests = [
   'daemon/adapters/{network,wan}/**/*.test.ts',
-  'cluster-tests/{cluster,doctor}/**/*.test.ts',
+  'cluster-tests/{cluster,dashboard,doctor,home-lab}/**/*.test.ts',
   'cluster-tests/download/outage.test.ts',
 ];
 // These mock modules, timers or the environment, or watch their process, so each needs its own. The
@@ -71,14 +71,22 @@ const config: ViteUserConfig = defineConfig({
     fsModuleCachePath: 'build/vitest-cache',
     projects: [
       { extends: true, test: { name: 'online', include: onlineTests, exclude } },
-      { extends: true, test: { name: 'network', include: networkTests, exclude, env } },
+      {
+        extends: true,
+        test: {
+          name: 'waiting',
+          include: waitingTests,
+          exclude: [...exclude, ...onlineTests],
+          env,
+        },
+      },
       { extends: true, test: { name: 'isolated', include: isolatedTests, exclude, env } },
       {
         extends: true,
         test: {
           name: 'shared',
           include: ['{proto,cli,daemon,cluster-tests}/**/*.test.ts'],
-          exclude: [...exclude, ...onlineTests, ...networkTests, ...isolatedTests],
+          exclude: [...exclude, ...onlineTests, ...waitingTests, ...isolatedTests],
           env,
           isolate: false,
         },

@@ -17,10 +17,10 @@ const SLOW_FILE_SECONDS = 5;
 const SLOW_TEST_SECONDS = 1;
 const ERRORS_MAX = 3;
 const ERROR_CHARACTERS_MAX = 600;
-// The network tests often wait for timers, so they get a worker beside the two that keep the cores busy.
+// Tests that often wait get a worker beside the two that keep the cores busy.
 const LANES = [
-  ['--project=network', '--maxWorkers=1'],
-  ['--project=!network', '--maxWorkers=2'],
+  ['--project=waiting', '--maxWorkers=1'],
+  ['--project=!waiting', '--maxWorkers=2'],
 ];
 
 /**
