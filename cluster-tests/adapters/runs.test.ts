@@ -17,6 +17,7 @@ import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { adapters, copyAdapter, copyModel, published } from './fixtures.ts';
 import { writeMerged } from './plain-merge.ts';
 
@@ -110,20 +111,23 @@ test('--best with adapter and base on a hub matches the merged model, streamed o
   expect((await quantize('test-org/tuned', BEST)).results).toEqual(results);
 });
 
-test('a cluster run with only the base on a hub matches a run on the merged model', async () => {
-  const limits = ['--threads', '1', '--listen', '127.0.0.1:0'];
-  const nas = await startDaemon(['up', '--name', 'nas', '--threads', '0', ...limits.slice(2)], {
-    data: at('nas'),
-  });
-  await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '1'], {
-    data: at('tower'),
-    environment: { HF_ENDPOINT: hub.url },
-  });
-  await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
-  const { done, results } = await quantize(at('tuned'), REFINED, nas.data);
-  expect(done.peers?.find(({ name }) => name === 'tower')?.units).toBeGreaterThan(0);
-  expect(results).toEqual((await quantize(at('merged'), REFINED)).results);
-});
+soakTest(
+  'a cluster run with only the base on a hub matches a run on the merged model',
+  async () => {
+    const limits = ['--threads', '1', '--listen', '127.0.0.1:0'];
+    const nas = await startDaemon(['up', '--name', 'nas', '--threads', '0', ...limits.slice(2)], {
+      data: at('nas'),
+    });
+    await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '1'], {
+      data: at('tower'),
+      environment: { HF_ENDPOINT: hub.url },
+    });
+    await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
+    const { done, results } = await quantize(at('tuned'), REFINED, nas.data);
+    expect(done.peers?.find(({ name }) => name === 'tower')?.units).toBeGreaterThan(0);
+    expect(results).toEqual((await quantize(at('merged'), REFINED)).results);
+  },
+);
 
 test('a release records the adapter and its base, and can be verified and reproduced', async () => {
   const run = (...args: string[]) =>

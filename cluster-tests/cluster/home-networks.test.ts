@@ -32,6 +32,7 @@ import {
 } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let network: TestNetwork;
@@ -277,7 +278,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('on a home network'
     expect(connectedNames(await coordinator.view())).toEqual(['attic', 'cellar']);
   });
 
-  test('a link that drops large packets does not stall calibration', async () => {
+  soakTest('a link that drops large packets does not stall calibration', async () => {
     const [desk, jumbo] = hosts();
     for (const host of [desk, jumbo]) useJumboFrames(host);
     const coordinator = await start(['up', '--lan'], 'desk', desk);
@@ -302,31 +303,34 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('on a home network'
     expect(digestsOf(out)).toEqual(digestsOf(`${out}-alone`));
   });
 
-  test('a run finishes despite an IPv6-only network, packet loss and a flapping link', async () => {
-    const [desk, attic] = hosts();
-    for (const [number, host] of [desk, attic].entries()) {
-      host.run(`ip addr del ${host.address}/24 dev e0`);
-      host.run(`ip addr add fd00:77::${number + 1}/64 dev e0 nodad`);
-      host.run('nft add table inet f');
-      host.run('nft add chain inet f i { type filter hook input priority 0 ; }');
-      host.run('nft add rule inet f i iif e0 numgen random mod 100 < 5 drop');
-    }
-    const coordinator = await start(['up', '--lan'], 'desk', desk);
-    expect((await coordinator.view()).listens[0]).toContain('/ip6/fd00:77::1/tcp/7421');
-    const worker = await start(['join', coordinator.token], 'attic', attic);
-    expect(worker.first).toMatchObject({ type: 'joined', coordinator: 'desk' });
+  soakTest(
+    'a run finishes despite an IPv6-only network, packet loss and a flapping link',
+    async () => {
+      const [desk, attic] = hosts();
+      for (const [number, host] of [desk, attic].entries()) {
+        host.run(`ip addr del ${host.address}/24 dev e0`);
+        host.run(`ip addr add fd00:77::${number + 1}/64 dev e0 nodad`);
+        host.run('nft add table inet f');
+        host.run('nft add chain inet f i { type filter hook input priority 0 ; }');
+        host.run('nft add rule inet f i iif e0 numgen random mod 100 < 5 drop');
+      }
+      const coordinator = await start(['up', '--lan'], 'desk', desk);
+      expect((await coordinator.view()).listens[0]).toContain('/ip6/fd00:77::1/tcp/7421');
+      const worker = await start(['join', coordinator.token], 'attic', attic);
+      expect(worker.first).toMatchObject({ type: 'joined', coordinator: 'desk' });
 
-    const over = new AbortController();
-    const cuts = cutAgainAndAgain(attic, over.signal);
-    const args = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '24', '--yes'];
-    const out = join(scratch.path, 'dying-out');
-    const run = await runQuantd(
-      ['quantize', 'fixtures/tiny-gemma4', ...args, '--out', out, '--json'],
-      { data: coordinator.data, timeoutMs: 250_000 },
-    ).finally(() => over.abort());
-    await cuts;
-    expect(run.code, run.stdout).toBe(0);
-  });
+      const over = new AbortController();
+      const cuts = cutAgainAndAgain(attic, over.signal);
+      const args = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '24', '--yes'];
+      const out = join(scratch.path, 'dying-out');
+      const run = await runQuantd(
+        ['quantize', 'fixtures/tiny-gemma4', ...args, '--out', out, '--json'],
+        { data: coordinator.data, timeoutMs: 250_000 },
+      ).finally(() => over.abort());
+      await cuts;
+      expect(run.code, run.stdout).toBe(0);
+    },
+  );
 
   test("a coordinator in a container is reachable through its host's port", async () => {
     const [nas, attic, box] = hosts();

@@ -22,6 +22,7 @@ import { type Homes, makeHomes, type Router } from '../support/network/home-rout
 import { whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const obstacle = whyNoNamespaces() ?? whyFails('nft', '--version') ?? whyFails('tc', '-V');
 
@@ -86,7 +87,7 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))(
       expect(digestsOf(again)).toEqual(digestsOf(alone));
     });
 
-    test('keep their connection alive while eight transfers saturate a slow link', async () => {
+    soakTest('keep their connection alive while eight transfers saturate a slow link', async () => {
       homes = await makeHomes(['even', 'even']);
       const [desk, attic] = homes.machines;
       for (const { run } of [desk, attic]) {

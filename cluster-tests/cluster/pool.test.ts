@@ -23,7 +23,7 @@ import {
 } from '../support/cluster.ts';
 import { type Done, digestsOf, past, shareOf, startRun } from '../support/cluster-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
-import { sampleCases } from '../support/soak.ts';
+import { sampleCases, soakTest } from '../support/soak.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = 'fixtures/tiny-gemma4';
@@ -207,7 +207,7 @@ test('when a worker dies mid-run, only its open leases are redone', async () => 
   expect(other.leases).toBe(other.tasks);
 });
 
-test('a run continues without a hung worker, which rejoins when it recovers', async () => {
+soakTest('a run continues without a hung worker, which rejoins when it recovers', async () => {
   const coordinator = await startCoordinator();
   const [sleeper] = await startWorkers(coordinator, ['a', 'b']);
   const pid = sleeper?.pid ?? 0;
@@ -230,7 +230,7 @@ test('a run continues without a hung worker, which rejoins when it recovers', as
   expect(leases - tasks).toBeLessThanOrEqual(LEASES_MAX);
 });
 
-test('a worker that joins mid-run gets some of the remaining work', async () => {
+soakTest('a worker that joins mid-run gets some of the remaining work', async () => {
   const coordinator = await startCoordinator();
   await startWorkers(coordinator, ['a']);
   const run = startRun(quantizeArgs('late'), coordinator.data);
@@ -243,7 +243,7 @@ test('a worker that joins mid-run gets some of the remaining work', async () => 
   expect(done.sourceBytesRead).toBe(done.sourceBytes);
 });
 
-test('a run that has no worker waits for one, and says so', async () => {
+soakTest('a run that has no worker waits for one, and says so', async () => {
   const coordinator = await startCoordinator();
   const run = startRun(quantizeArgs('waiting'), coordinator.data);
   await run.until((event) => event.type === 'notice' && event.text.includes('quantd invite'));

@@ -21,6 +21,7 @@ import { type Daemon, endDaemons } from '../support/cluster.ts';
 import { digestsOf, past, type RunningCommand, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const TYPES = 'Q2_K,IQ4_XS,Q4_K_M';
 
@@ -128,20 +129,23 @@ test('an unfinished output on another machine keeps its blocks', async () => {
   expect(elsewhere()).toEqual([]);
 });
 
-test('a release records remote outputs after a header change, and reproduce leaves them in place', async () => {
-  await start('release', 'releases', ...named, '--calibration=none', '--leave').done;
-  await changeTemplate('seventh');
-  const again = start('release', 'releases', ...named, '--calibration=none', '--leave');
-  expect(await again.done).toMatchObject({ unitsMade: 0 });
-  const folder = at('releases', 'tiny-GGUF');
-  const { outputs } = remoteOutputsRecord.parse(
-    JSON.parse(readFileSync(join(folder, REMOTE_OUTPUTS_FILE), 'utf8')),
-  );
-  expect(outputs.length).toBe(2);
-  await mustRunQuantd(['verify', folder], { data: coordinator.data });
-  const reproduced = ['reproduce', folder, '--source', at('model'), '--json'];
-  const { unitsMade } = await startRun(reproduced, coordinator.data).done;
-  expect(unitsMade).toBeGreaterThan(0);
-  for (const { path } of outputs) expect(existsSync(path)).toBe(true);
-  expect(elsewhere().length).toBe(2 * FILES);
-});
+soakTest(
+  'a release records remote outputs after a header change, and reproduce leaves them in place',
+  async () => {
+    await start('release', 'releases', ...named, '--calibration=none', '--leave').done;
+    await changeTemplate('seventh');
+    const again = start('release', 'releases', ...named, '--calibration=none', '--leave');
+    expect(await again.done).toMatchObject({ unitsMade: 0 });
+    const folder = at('releases', 'tiny-GGUF');
+    const { outputs } = remoteOutputsRecord.parse(
+      JSON.parse(readFileSync(join(folder, REMOTE_OUTPUTS_FILE), 'utf8')),
+    );
+    expect(outputs.length).toBe(2);
+    await mustRunQuantd(['verify', folder], { data: coordinator.data });
+    const reproduced = ['reproduce', folder, '--source', at('model'), '--json'];
+    const { unitsMade } = await startRun(reproduced, coordinator.data).done;
+    expect(unitsMade).toBeGreaterThan(0);
+    for (const { path } of outputs) expect(existsSync(path)).toBe(true);
+    expect(elsewhere().length).toBe(2 * FILES);
+  },
+);

@@ -11,6 +11,7 @@ import { labIn, typeOn } from '../home-lab/lab.ts';
 import { writeSparseModel } from '../support/checkpoints/real-shapes.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { requireOrSkip } from '../support/privileges.ts';
+import { soakTest } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, readLine, useDesks } from './desk.ts';
 
@@ -65,7 +66,7 @@ describe.skipIf(requireOrSkip('advice in a browser', whyNoBrowser))('the page', 
     await look(page, 'quantized-cache');
   });
 
-  test('says what a pause means, and what Resume cannot do', async () => {
+  soakTest('says what a pause means, and what Resume cannot do', async () => {
     const desk = await makeDesk();
     onTestFinished(endDaemons);
     const lab = labIn((name) => (name === 'desk' ? desk.data : join(desk.home, name)));

@@ -24,53 +24,56 @@ const PATIENT = { timeout: 60_000 };
 describe.skipIf(requireOrSkip('continuity in a browser', whyNoBrowser))('the page', () => {
   const makeDesk = useDesks();
 
-  test('shows a rate limit, follows Back, keeps an advised context to its model, and takes a hasty click', async () => {
-    const desk = await makeDesk();
-    const page = await desk.open();
-    const [model, context] = [
-      page.getByLabel('Model', { exact: true }),
-      page.getByLabel('Context'),
-    ];
-    const countEntries = () => page.evaluate<number>('history.length');
-    const headers = { 'retry-after': '300' };
-    desk.hub.rule({ at: 'hub', path: '/', trouble: { kind: 'status', status: 429, headers } });
-    await enter(page, 'Model', 'test-org / Tiny-Chat');
-    await sees(page, 'Waiting 300 s for the hub');
-    await look(page, 'hub-limit');
+  soakTest(
+    'shows a rate limit, follows Back, keeps an advised context to its model, and takes a hasty click',
+    async () => {
+      const desk = await makeDesk();
+      const page = await desk.open();
+      const [model, context] = [
+        page.getByLabel('Model', { exact: true }),
+        page.getByLabel('Context'),
+      ];
+      const countEntries = () => page.evaluate<number>('history.length');
+      const headers = { 'retry-after': '300' };
+      desk.hub.rule({ at: 'hub', path: '/', trouble: { kind: 'status', status: 429, headers } });
+      await enter(page, 'Model', 'test-org / Tiny-Chat');
+      await sees(page, 'Waiting 300 s for the hub');
+      await look(page, 'hub-limit');
 
-    await enter(page, 'Model', '');
-    const before = await countEntries();
-    for (const typed of ['test-', 'test-org', OPEN_MODEL]) {
-      await model.fill(typed);
-      await page.waitForURL((url) => url.hash === `#model=${encodeURIComponent(typed)}`);
-    }
-    await context.waitFor();
-    expect(await countEntries()).toBe(before + 1);
-    await model.fill(join(root, 'fixtures/published/bert'));
-    await page.waitForURL(/bert/);
-    await page.goBack();
-    await expect.poll(() => model.inputValue()).toBe(OPEN_MODEL);
-    await model.blur();
-    await page.goForward();
+      await enter(page, 'Model', '');
+      const before = await countEntries();
+      for (const typed of ['test-', 'test-org', OPEN_MODEL]) {
+        await model.fill(typed);
+        await page.waitForURL((url) => url.hash === `#model=${encodeURIComponent(typed)}`);
+      }
+      await context.waitFor();
+      expect(await countEntries()).toBe(before + 1);
+      await model.fill(join(root, 'fixtures/published/bert'));
+      await page.waitForURL(/bert/);
+      await page.goBack();
+      await expect.poll(() => model.inputValue()).toBe(OPEN_MODEL);
+      await model.blur();
+      await page.goForward();
 
-    await context.selectOption('4096');
-    await press(page, /^Use \d+ tokens$/);
-    expect(await page.locator(':focus').getAttribute('id')).toBe('context');
-    await enter(page, 'RAM', '24');
-    const outputs = join(desk.home, 'outputs');
-    cpSync(CHECKPOINT, join(outputs, 'checkpoint-20'), { recursive: true });
-    await enter(page, 'Model', outputs);
-    await press(page, `Use ${outputs}/checkpoint-20`);
-    expect(await context.inputValue()).toBe('4096');
-    await context.selectOption('');
-    await untilEstimated(page);
-    expect(await readLine(page, 'The same in a terminal')).not.toContain('--fits-ctx');
-    await look(page, 'automatic-context');
+      await context.selectOption('4096');
+      await press(page, /^Use \d+ tokens$/);
+      expect(await page.locator(':focus').getAttribute('id')).toBe('context');
+      await enter(page, 'RAM', '24');
+      const outputs = join(desk.home, 'outputs');
+      cpSync(CHECKPOINT, join(outputs, 'checkpoint-20'), { recursive: true });
+      await enter(page, 'Model', outputs);
+      await press(page, `Use ${outputs}/checkpoint-20`);
+      expect(await context.inputValue()).toBe('4096');
+      await context.selectOption('');
+      await untilEstimated(page);
+      expect(await readLine(page, 'The same in a terminal')).not.toContain('--fits-ctx');
+      await look(page, 'automatic-context');
 
-    await page.getByLabel('Save in').fill(join(desk.home, 'hasty'));
-    await page.getByRole('button', { name: /^Start/ }).click({ force: true, delay: 50 });
-    expect(await readLine(page, 'Folder')).toBe(join(desk.home, 'hasty'));
-  });
+      await page.getByLabel('Save in').fill(join(desk.home, 'hasty'));
+      await page.getByRole('button', { name: /^Start/ }).click({ force: true, delay: 50 });
+      expect(await readLine(page, 'Folder')).toBe(join(desk.home, 'hasty'));
+    },
+  );
 
   soakTest('says when the hub sends nothing, and counts the time before a failure', async () => {
     const desk = await makeDesk();

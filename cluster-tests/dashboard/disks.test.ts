@@ -21,6 +21,7 @@ import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, type Desk, OPEN_MODEL, untilEstimated, useDesks } from './desk.ts';
 import { interruptDownload } from './interrupt-download.ts';
@@ -68,28 +69,28 @@ describe.skipIf(requireOrSkip('disks in a browser', whyNoBrowser))('the page', (
     },
   );
 
-  test.skipIf(requireOrSkip('a small disk', whyNoRoot()))(
-    'says that the disk is full, although the run cannot even record that',
-    async () => {
-      const desk = await makeDesk();
-      await withSmallDisk(dirname(desk.data), '80m', async (disk) => {
-        mkdirSync(desk.home);
-        await interruptFirstRun(desk, () => disk.fill());
-        const page = await desk.open();
-        await enter(page, 'Model', OPEN_MODEL);
-        await press(page, 'Start');
-        await page.locator('.run .fault', { hasText: 'The disk is full' }).waitFor();
-        expect((await mustRunQuantd(['runs'], desk)).stdout).toContain('failed');
-        await look(page, 'shared-disk-full');
-        rmSync(join(disk.path, 'filling'));
-        await press(page, 'Resume run 1');
-        await sees(page, 'read back and verified');
-        // Its socket is on this disk.
-        const { client = expect.unreachable() } = (await findDaemon(desk.data)) ?? {};
-        await stopDaemon(client, desk.data);
-      });
-    },
-  );
+  test.skipIf(
+    isLeftToSoak('a disk too full for the run record') ||
+      requireOrSkip('a small disk', whyNoRoot()),
+  )('says that the disk is full, although the run cannot even record that', async () => {
+    const desk = await makeDesk();
+    await withSmallDisk(dirname(desk.data), '80m', async (disk) => {
+      mkdirSync(desk.home);
+      await interruptFirstRun(desk, () => disk.fill());
+      const page = await desk.open();
+      await enter(page, 'Model', OPEN_MODEL);
+      await press(page, 'Start');
+      await page.locator('.run .fault', { hasText: 'The disk is full' }).waitFor();
+      expect((await mustRunQuantd(['runs'], desk)).stdout).toContain('failed');
+      await look(page, 'shared-disk-full');
+      rmSync(join(disk.path, 'filling'));
+      await press(page, 'Resume run 1');
+      await sees(page, 'read back and verified');
+      // Its socket is on this disk.
+      const { client = expect.unreachable() } = (await findDaemon(desk.data)) ?? {};
+      await stopDaemon(client, desk.data);
+    });
+  });
 
   test('says that the model has disappeared, and resumes the run when it is back', async () => {
     const desk = await makeDesk();

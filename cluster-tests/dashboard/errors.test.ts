@@ -18,6 +18,7 @@ import { root } from '../support/built.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, OPEN_MODEL, readLine, untilEstimated, useDesks } from './desk.ts';
 
@@ -110,47 +111,52 @@ describe.skipIf(requireOrSkip('errors in a browser', whyNoBrowser))('the page', 
     expect(accepts).toHaveLength(Object.keys(defects).length);
   });
 
-  test('offers the sources of a repository of GGUFs, takes a pasted command, and accepts a defect', async () => {
-    const desk = await makeDesk();
-    const ggufs = join(desk.home, 'ggufs');
-    mkdirSync(ggufs);
-    for (const type of ['Q8_0', 'Q4_0']) {
-      const out = join(ggufs, `Tiny-${type}.gguf`);
-      await mustRunQuantd(['quantize', CHECKPOINT, '--type', type, '--out', out]);
-    }
-    const card = `---\nbase_model: ${OPEN_MODEL}\nbase_model_relation: quantized\n---\n`;
-    writeFileSync(join(ggufs, 'README.md'), card);
-    desk.hub.serve(await directoryRepository(ggufs, { name: 'test-org/Tiny-GGUF' }));
-    const page = await desk.open();
-    await enter(page, 'Model', 'git clone Https://huggingface.co/test-org/Tiny-GGUF.git');
-    await page.getByRole('button', { name: `Use ${OPEN_MODEL}` }).waitFor();
-    await look(page, 'ggufs');
-    await enter(page, 'Model', 'ollama run hf.co/test-org/Tiny-GGUF:Q4_0');
-    await sees(page, 'fewer than 8 bits');
-    await page.getByRole('button', { name: `Use ${OPEN_MODEL}` }).waitFor();
-    await look(page, 'few-bits');
-    // A file on the hub has to be copied before it can be run.
-    await press(page, /^Use test-org\/Tiny-GGUF.*Q8_0/);
-    await press(page, 'Start');
-    await sees(page, 'read back and verified');
-    await enter(page, 'Model', join(ggufs, 'Tiny-Q8_0.gguf'));
-    await sees(page, 'Your file already fits');
-    expect(await page.locator('.verdict code').innerText()).toContain(`-m ${ggufs}/Tiny-Q8_0.gguf`);
-    expect(await page.getByRole('button', { name: /^Start/ }).count()).toBe(0);
-    await look(page, 'fits-already');
+  soakTest(
+    'offers the sources of a repository of GGUFs, takes a pasted command, and accepts a defect',
+    async () => {
+      const desk = await makeDesk();
+      const ggufs = join(desk.home, 'ggufs');
+      mkdirSync(ggufs);
+      for (const type of ['Q8_0', 'Q4_0']) {
+        const out = join(ggufs, `Tiny-${type}.gguf`);
+        await mustRunQuantd(['quantize', CHECKPOINT, '--type', type, '--out', out]);
+      }
+      const card = `---\nbase_model: ${OPEN_MODEL}\nbase_model_relation: quantized\n---\n`;
+      writeFileSync(join(ggufs, 'README.md'), card);
+      desk.hub.serve(await directoryRepository(ggufs, { name: 'test-org/Tiny-GGUF' }));
+      const page = await desk.open();
+      await enter(page, 'Model', 'git clone Https://huggingface.co/test-org/Tiny-GGUF.git');
+      await page.getByRole('button', { name: `Use ${OPEN_MODEL}` }).waitFor();
+      await look(page, 'ggufs');
+      await enter(page, 'Model', 'ollama run hf.co/test-org/Tiny-GGUF:Q4_0');
+      await sees(page, 'fewer than 8 bits');
+      await page.getByRole('button', { name: `Use ${OPEN_MODEL}` }).waitFor();
+      await look(page, 'few-bits');
+      // A file on the hub has to be copied before it can be run.
+      await press(page, /^Use test-org\/Tiny-GGUF.*Q8_0/);
+      await press(page, 'Start');
+      await sees(page, 'read back and verified');
+      await enter(page, 'Model', join(ggufs, 'Tiny-Q8_0.gguf'));
+      await sees(page, 'Your file already fits');
+      expect(await page.locator('.verdict code').innerText()).toContain(
+        `-m ${ggufs}/Tiny-Q8_0.gguf`,
+      );
+      expect(await page.getByRole('button', { name: /^Start/ }).count()).toBe(0);
+      await look(page, 'fits-already');
 
-    await enter(page, 'Model', 'https://ollama.com/library/qwen3');
-    await sees(page, 'Give the name of the original model on Hugging Face');
+      await enter(page, 'Model', 'https://ollama.com/library/qwen3');
+      await sees(page, 'Give the name of the original model on Hugging Face');
 
-    const broken = join(desk.home, 'broken');
-    cpSync(CHECKPOINT, broken, { recursive: true });
-    writeFileSync(join(broken, 'chat_template.jinja'), '{% if %}');
-    await enter(page, 'Model', `'${broken}'`);
-    await sees(page, 'The chat template cannot be parsed');
-    await look(page, 'defect');
-    await press(page, 'Accept the defect');
-    await untilEstimated(page);
-    expect(await readLine(page, 'The same in a terminal')).toContain('--allow QD-2905');
-    await look(page, 'defect-accepted');
-  });
+      const broken = join(desk.home, 'broken');
+      cpSync(CHECKPOINT, broken, { recursive: true });
+      writeFileSync(join(broken, 'chat_template.jinja'), '{% if %}');
+      await enter(page, 'Model', `'${broken}'`);
+      await sees(page, 'The chat template cannot be parsed');
+      await look(page, 'defect');
+      await press(page, 'Accept the defect');
+      await untilEstimated(page);
+      expect(await readLine(page, 'The same in a terminal')).toContain('--allow QD-2905');
+      await look(page, 'defect-accepted');
+    },
+  );
 });

@@ -22,6 +22,7 @@ import {
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
+import { soakTest } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import {
   CHECKPOINT,
@@ -133,47 +134,53 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
     },
   );
 
-  test('advises on Gemma 4 26B for a detected card, a Mac, and a computer that is too small', async () => {
-    const programs = await makeScratch('programs');
-    const script = '#!/bin/sh\necho "NVIDIA GeForce RTX 3060, 12288"\n';
-    writeFileSync(join(programs.path, 'nvidia-smi'), script, { mode: 0o755 });
-    const desk = await makeDesk({ PATH: programs.path + delimiter + process.env['PATH'] });
-    const model = join(desk.home, 'gemma-4-26B-A4B-it');
-    await writeSparseModel('gemma-4-26B-A4B-it', model, 'marked weights');
-    const page = await desk.open();
-    await enter(page, 'Model', model);
-    await sees(page, 'NVIDIA GeForce RTX 3060 with 12 GB');
-    await programs.remove();
-    await enter(page, 'RAM', '32');
-    await page
-      .getByRole('img', { name: /fits card \+ 32 GB of RAM.*fits the 12 GB card/ })
-      .waitFor();
-    await sees(page, 'A file of 15.6 GiB');
-    expect(await readLine(page, 'The same in')).toContain('--type Q4_K_M --vram 12GB --best');
-    await look(page, 'card');
+  soakTest(
+    'advises on Gemma 4 26B for a detected card, a Mac, and a computer that is too small',
+    async () => {
+      const programs = await makeScratch('programs');
+      const script = '#!/bin/sh\necho "NVIDIA GeForce RTX 3060, 12288"\n';
+      writeFileSync(join(programs.path, 'nvidia-smi'), script, { mode: 0o755 });
+      const desk = await makeDesk({ PATH: programs.path + delimiter + process.env['PATH'] });
+      const model = join(desk.home, 'gemma-4-26B-A4B-it');
+      await writeSparseModel('gemma-4-26B-A4B-it', model, 'marked weights');
+      const page = await desk.open();
+      await enter(page, 'Model', model);
+      await sees(page, 'NVIDIA GeForce RTX 3060 with 12 GB');
+      await programs.remove();
+      await enter(page, 'RAM', '32');
+      await page
+        .getByRole('img', { name: /fits card \+ 32 GB of RAM.*fits the 12 GB card/ })
+        .waitFor();
+      await sees(page, 'A file of 15.6 GiB');
+      expect(await readLine(page, 'The same in')).toContain('--type Q4_K_M --vram 12GB --best');
+      await look(page, 'card');
 
-    await enter(page, 'Graphics card', '');
-    await enter(page, 'RAM', '16');
-    await sees(page, 'of the 12.0 GiB of RAM that a model can use');
-    expect(await readLine(page, 'The same in')).toMatch(/--type \w+ --best/);
-    const size = /A file of (.*)/.exec(await page.locator('.verdict').innerText())?.[1];
-    await page.locator('.cost', { hasText: 'Best file' }).getByText(`${size}`).waitFor();
-    await look(page, 'mac');
+      await enter(page, 'Graphics card', '');
+      await enter(page, 'RAM', '16');
+      await sees(page, 'of the 12.0 GiB of RAM that a model can use');
+      expect(await readLine(page, 'The same in')).toMatch(/--type \w+ --best/);
+      const size = /A file of (.*)/.exec(await page.locator('.verdict').innerText())?.[1];
+      await page.locator('.cost', { hasText: 'Best file' }).getByText(`${size}`).waitFor();
+      await look(page, 'mac');
 
-    await enter(page, 'RAM', '8');
-    await sees(page, /Even the smallest file needs [\d.]+\sGiB of RAM/);
-    await sees(page, /For a usable file .* \d+\sGB of RAM would be enough/);
-    expect(await startButton(page).count()).toBe(0);
-    await look(page, 'no-fit');
-    await enter(page, 'RAM', 'lots');
-    await sees(page, 'Enter a number');
+      await enter(page, 'RAM', '8');
+      await sees(page, /Even the smallest file needs [\d.]+\sGiB of RAM/);
+      await sees(page, /For a usable file .* \d+\sGB of RAM would be enough/);
+      expect(await startButton(page).count()).toBe(0);
+      await look(page, 'no-fit');
+      await enter(page, 'RAM', 'lots');
+      await sees(page, 'Enter a number');
 
-    const { stdout } = await mustRunQuantd(['choose', model, '--fits', '12GB', '--no-times'], desk);
-    expect(stdout).toMatch(
-      /^card .* 12\.0 GiB of VRAM \(NVIDIA GeForce RTX 3060\).*\ntry .* --vram 12GB --fits /m,
-    );
-    expect(stdout).toMatch(/^make .* --fits 12GB --best/m);
-  });
+      const { stdout } = await mustRunQuantd(
+        ['choose', model, '--fits', '12GB', '--no-times'],
+        desk,
+      );
+      expect(stdout).toMatch(
+        /^card .* 12\.0 GiB of VRAM \(NVIDIA GeForce RTX 3060\).*\ntry .* --vram 12GB --fits /m,
+      );
+      expect(stdout).toMatch(/^make .* --fits 12GB --best/m);
+    },
+  );
 
   test('queues a second run, survives a killed daemon, and resumes a failed run', async () => {
     const desk = await makeDesk();

@@ -21,6 +21,7 @@ import { root } from '../support/built.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, OPEN_MODEL, untilEstimated, useDesks } from './desk.ts';
 
@@ -92,7 +93,7 @@ describe.skipIf(requireOrSkip('outcomes in a browser', whyNoBrowser))('the page'
     expect(await attention.count()).toBe(0);
   });
 
-  test('waits for the hub without a time, and frees what the run has left', async () => {
+  soakTest('waits for the hub without a time, and frees what the run has left', async () => {
     const desk = await makeDesk();
     const page = await desk.open();
     const sharded = join(root, 'fixtures/tiny-gemma4');

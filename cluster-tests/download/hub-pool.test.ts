@@ -35,7 +35,7 @@ import {
 } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
-import { sampleEvery } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const CHECKPOINT = join(root, 'fixtures/tiny-gemma4');
@@ -258,30 +258,35 @@ test.each(
   }
 });
 
-test('a corrupt download is detected, and the retry succeeds even if a worker dies', async () => {
-  workers.push(await joinAs('w2', 'http://127.0.0.1:9'));
-  await untilConnected(3);
-  // Behind the header, which the coordinator reads.
-  hub.rule({ at: 'storage', path: SECOND, sparesHeader: true, trouble: { kind: 'flip' } });
-  // An output grows on another machine, which hears what is made anew.
-  const wrong = quantize('again', '--pool-outputs');
-  await expect(wrong.done).rejects.toThrow(/QD-6801/);
-  expect(wrong.events.at(-1)).toMatchObject({ type: 'fault', exit: 6, file: SECOND });
-  expect(digestsOf(at('again')).size).toBe(0);
+soakTest(
+  'a corrupt download is detected, and the retry succeeds even if a worker dies',
+  async () => {
+    workers.push(await joinAs('w2', 'http://127.0.0.1:9'));
+    await untilConnected(3);
+    // Behind the header, which the coordinator reads.
+    hub.rule({ at: 'storage', path: SECOND, sparesHeader: true, trouble: { kind: 'flip' } });
+    // An output grows on another machine, which hears what is made anew.
+    const wrong = quantize('again', '--pool-outputs');
+    await expect(wrong.done).rejects.toThrow(/QD-6801/);
+    expect(wrong.events.at(-1)).toMatchObject({ type: 'fault', exit: 6, file: SECOND });
+    expect(digestsOf(at('again')).size).toBe(0);
 
-  const right = quantize('again', '--pool-outputs');
-  await right.until(past(0.5));
-  const keepers = JSON.stringify(right.events.find(({ type }) => type === 'assembly'));
-  expect(keepers).toMatch(/"w[012]"/);
-  await workers[keepers.includes('"w0"') ? 1 : 0]?.kill();
-  await right.done;
-  expect(digestsOf(at('again'))).toEqual(reference);
-  const notices = [...wrong.events, ...right.events].flatMap((event) =>
-    event.type === 'notice' ? [event.text] : [],
-  );
-  expect(notices).toContainEqual(expect.stringMatching(/^w2 receives its part of the source from/));
-  expect(askedBy(hub, tokenOf('w2')).size).toBe(0);
-});
+    const right = quantize('again', '--pool-outputs');
+    await right.until(past(0.5));
+    const keepers = JSON.stringify(right.events.find(({ type }) => type === 'assembly'));
+    expect(keepers).toMatch(/"w[012]"/);
+    await workers[keepers.includes('"w0"') ? 1 : 0]?.kill();
+    await right.done;
+    expect(digestsOf(at('again'))).toEqual(reference);
+    const notices = [...wrong.events, ...right.events].flatMap((event) =>
+      event.type === 'notice' ? [event.text] : [],
+    );
+    expect(notices).toContainEqual(
+      expect.stringMatching(/^w2 receives its part of the source from/),
+    );
+    expect(askedBy(hub, tokenOf('w2')).size).toBe(0);
+  },
+);
 
 /** Looks until it is so; what a closed run leaves goes a moment later. */
 async function until(isSo: () => boolean): Promise<void> {

@@ -20,7 +20,7 @@ import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import type { Repository, RepositoryFile } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
-import { sampleEvery } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 import { resultsOf } from './streamed.ts';
 
 // The first MiB of a shard comes with its header, so each must be larger.
@@ -145,7 +145,7 @@ test.each(
   expect(readFiles(join(folder, 'data/measurements')).map(({ name }) => name)).toEqual([]);
 });
 
-test('the plan has space for the activations that wait for a shard', async () => {
+soakTest('the plan has space for the activations that wait for a shard', async () => {
   const repository = makeRepository();
   const options = [...PLAIN, '--calibration', 'default', '--chunks', '64', '--ctx', '128'];
   const { folder, run, untilResults, send } = startHeldBack(repository, options);
@@ -187,7 +187,7 @@ test('a corrupt last shard stops the run, and the same command finishes it', asy
   await expectOrdinaryResults(quantize(repository, folder, PLAIN), repository, PLAIN);
 });
 
-test('leaves out a chunk that overflows during the download', async () => {
+soakTest('leaves out a chunk that overflows during the download', async () => {
   const repository = makeRepository(({ name, bytes, shape: [rows = 1] }) => {
     const row = bytes.length / rows;
     // The largest BF16.

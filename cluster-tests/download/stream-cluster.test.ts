@@ -15,6 +15,7 @@ import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const MODEL = 'test-org/deep';
 const TEXT = ['--chunks', '18', '--ctx', '16'];
@@ -85,7 +86,7 @@ test('a miscomputing machine is caught once, and excluded from all later windows
   expect(mismatches).toEqual([expect.objectContaining({ name: 'laptop' })]);
 });
 
-test('a machine that is caught while refining has the calibration redone', async () => {
+soakTest('a machine that is caught while refining has the calibration redone', async () => {
   const events = await streamOnCluster(['--type', 'Q4_K_M_R', ...TEXT], BROKEN);
   expect(events.filter(({ type }) => type === 'mismatch')).toHaveLength(1);
   expect(JSON.stringify(events)).toContain('starts again without it');

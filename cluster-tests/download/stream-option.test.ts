@@ -22,7 +22,7 @@ import {
 } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleCases, soakTest } from '../support/soak.ts';
 import {
   firstFragmentBytes,
   resultsOf,
@@ -158,7 +158,7 @@ const unusual = ['tiny-gemma4-e', 'published/qwen4-exp', 'published/gemma4-moe-v
 const all = [...models.map(({ name }) => name), ...eightBitNames].map(
   (name) => `published/${name}`,
 );
-test.each(process.env['QUANTD_SOAK'] ? [...new Set([...unusual, ...all])] : unusual)(
+test.each(sampleCases([...new Set([...unusual, ...all])], unusual))(
   '%s is refined with scaled channels in one download',
   async (name) => {
     const output = 'name = "scaled"\nftype = "Q4_K_M"\nscale = true\nrefine = true';

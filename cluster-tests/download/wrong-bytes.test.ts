@@ -19,6 +19,7 @@ import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.t
 import { memoryRepository, type Repository } from '../support/hub/repository.ts';
 import { virtualRepository } from '../support/hub/virtual-repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { writeRepository } from './streamed.ts';
 
 const MIB = 1 << 20;
@@ -209,7 +210,7 @@ test('in either sweep of --best, and in the rows that a later search samples', a
   await expectRepaired(flip, options, data);
 });
 
-test('in a piece that the coordinator relays', async () => {
+soakTest('in a piece that the coordinator relays', async () => {
   const data = newFolder();
   await startCluster(data, ['--threads', '1'], ['--threads', '0']);
   const flip = flipOnce(afterReads(0, findWeight(5)), { ...repository, access: 'gated' });

@@ -130,7 +130,7 @@ soakTest('a machine that joins late gets layers for the remaining chunks', async
   expect(stagesOf(run.events).flatMap(({ names }) => names)).toContain('b');
 });
 
-test('stored sums are not recomputed after the coordinator crashes', async () => {
+soakTest('stored sums are not recomputed after the coordinator crashes', async () => {
   const coordinator = await startCoordinator(scratch.path);
   const names = ['a', 'b'];
   await startWorkers(

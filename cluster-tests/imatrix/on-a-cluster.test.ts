@@ -80,23 +80,26 @@ test.each(
   expect(digest).toBe(reference);
 });
 
-test('two machines produce the same imatrix with any micro-batch size, and as replicas', async () => {
-  const coordinator = await startCoordinator(scratch.path);
-  await startWorkers(scratch.path, coordinator, named('a', 'b'));
-  const two = await measureOn(coordinator, 'two', plain);
-  expect(two.digest).toBe(reference);
-  expect(two.stages.length).toBeGreaterThanOrEqual(1);
-  for (const ubatch of ['1', '3']) {
-    const choice = { ...plain, more: ['--wave', ubatch] };
-    expect((await measureOn(coordinator, `two-${ubatch}`, choice)).digest).toBe(reference);
-  }
-  const replicas = await measureOn(coordinator, 'replicas', {
-    ...plain,
-    more: ['--replicas', '2'],
-  });
-  expect(replicas.digest).toBe(reference);
-  expect(replicas.stages).toMatchObject([{ from: 0, names: { length: 2 } }]);
-});
+soakTest(
+  'two machines produce the same imatrix with any micro-batch size, and as replicas',
+  async () => {
+    const coordinator = await startCoordinator(scratch.path);
+    await startWorkers(scratch.path, coordinator, named('a', 'b'));
+    const two = await measureOn(coordinator, 'two', plain);
+    expect(two.digest).toBe(reference);
+    expect(two.stages.length).toBeGreaterThanOrEqual(1);
+    for (const ubatch of ['1', '3']) {
+      const choice = { ...plain, more: ['--wave', ubatch] };
+      expect((await measureOn(coordinator, `two-${ubatch}`, choice)).digest).toBe(reference);
+    }
+    const replicas = await measureOn(coordinator, 'replicas', {
+      ...plain,
+      more: ['--replicas', '2'],
+    });
+    expect(replicas.digest).toBe(reference);
+    expect(replicas.stages).toMatchObject([{ from: 0, names: { length: 2 } }]);
+  },
+);
 
 test('a worker reports which coordinator it works for, and stops when the run does', async () => {
   const coordinator = await startCoordinator(scratch.path);

@@ -91,7 +91,7 @@ test('a stream downloads a looped layer once in each sweep', async () => {
   expect(served / tensorFileBytes(repository)).toBeLessThanOrEqual(isSoak ? 2 : 1);
 });
 
-test('a cluster splits the looped layers between machines', async () => {
+soakTest('a cluster splits the looped layers between machines', async () => {
   const events = await expectSame('cluster', start('cluster', await startCluster()));
   expect(stagesOf(events).some(({ from }) => from > LOOP.from && from < LOOP.to)).toBe(true);
   expectShared(events);

@@ -46,6 +46,7 @@ import {
 } from '../support/install/test-package.ts';
 import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 
 const TEMPLATE = join(root, 'cli/installer/install.sh');
 const FOLDER = '.local/lib/quantd';
@@ -274,30 +275,34 @@ case $2 in
   disable) stop ;;
 esac`;
 
-  test("replaces npm's installation and moves its service, also to a Node of its own", async () => {
-    const machine = await makeMachine({ hasNpm: true, mocks: { systemctl, loginctl: '' } });
-    onTestFinished(async () => void (await machine.must('systemctl --user disable')));
-    const status = async () => JSON.parse(await machine.must('quantd status --json'));
-    await machine.must('npm install -g --offline "$FILES/old.tgz"');
-    await machine.must('quantd service install --name "my nas" --threads 1');
-    expect(await machine.must(INSTALL)).toMatch(
-      /Restarted the service.*Removed the quantd that npm/s,
-    );
-    expect(machine.list().filter((path) => /^npm packages.*quantd/.test(path))).toEqual([]);
-    expect(await status()).toMatchObject({ version, name: 'my nas', threads: 1 });
+  soakTest(
+    "replaces npm's installation and moves its service, also to a Node of its own",
+    async () => {
+      const machine = await makeMachine({ hasNpm: true, mocks: { systemctl, loginctl: '' } });
+      onTestFinished(async () => void (await machine.must('systemctl --user disable')));
+      const status = async () => JSON.parse(await machine.must('quantd status --json'));
+      await machine.must('npm install -g --offline "$FILES/old.tgz"');
+      await machine.must('quantd service install --name "my nas" --threads 1');
+      expect(await machine.must(INSTALL)).toMatch(
+        /Restarted the service.*Removed the quantd that npm/s,
+      );
+      expect(machine.list().filter((path) => /^npm packages.*quantd/.test(path))).toEqual([]);
+      expect(await status()).toMatchObject({ version, name: 'my nas', threads: 1 });
 
-    // A version manager removes the Node that quantd was installed with.
-    rmSync(join(machine.tools, 'node'));
-    const [, repair = ''] = /is gone.* run: (.*)/.exec(await machine.refuse('quantd status')) ?? [];
-    expect(await machine.must(repair)).toContain(`its own Node ${MIRRORED_NODE}`);
-    await machine.must('quantd service install --threads 2');
-    expect(await status()).toMatchObject({ version, threads: 2 });
-    expect(listVersions(machine)).toHaveLength(1);
+      // A version manager removes the Node that quantd was installed with.
+      rmSync(join(machine.tools, 'node'));
+      const [, repair = ''] =
+        /is gone.* run: (.*)/.exec(await machine.refuse('quantd status')) ?? [];
+      expect(await machine.must(repair)).toContain(`its own Node ${MIRRORED_NODE}`);
+      await machine.must('quantd service install --threads 2');
+      expect(await status()).toMatchObject({ version, threads: 2 });
+      expect(listVersions(machine)).toHaveLength(1);
 
-    expect(await machine.must(UNINSTALL)).toMatch(/Removed the service.*data directory stays/s);
-    const gone = [FOLDER, 'pid', '.config/systemd/user/quantd.service'];
-    expect(gone.filter((path) => existsSync(join(machine.home, path)))).toEqual([]);
-  });
+      expect(await machine.must(UNINSTALL)).toMatch(/Removed the service.*data directory stays/s);
+      const gone = [FOLDER, 'pid', '.config/systemd/user/quantd.service'];
+      expect(gone.filter((path) => existsSync(join(machine.home, path)))).toEqual([]);
+    },
+  );
 
   test('leaves a service alone while it has a run', async () => {
     const machine = await makeMachine({ mocks: { systemctl, loginctl: '' } });
@@ -386,10 +391,15 @@ esac`;
       expectOnly(machine, paths);
     });
 
-    test.each([
-      ['upgraded and uninstalled', `${INSTALL}; ${UNINSTALL}`],
-      ['uninstalled', `${INSTALL} --uninstall`],
-    ])('are all that stays when the installation of 0.9.0 is %s', async (_, line) => {
+    test.each(
+      sampleEvery(
+        [
+          ['upgraded and uninstalled', `${INSTALL}; ${UNINSTALL}`],
+          ['uninstalled', `${INSTALL} --uninstall`],
+        ],
+        2,
+      ),
+    )('are all that stays when the installation of 0.9.0 is %s', async (_, line) => {
       const machine = await makeMachine();
       await machine.must(`${asNewUser(machine)}; ${INSTALL_OLD}`);
       // 0.9.0 wrote the same files, but no receipt, and had shorter names for its versions.
@@ -447,13 +457,19 @@ esac`;
     expect(machine.list()).toEqual([]);
   });
 
-  test.each([
-    ['--uninstall', `${INSTALL} --uninstall`],
-    [
-      'the next installation',
-      `${INSTALL}; ! find . | grep -E '[.]new$|script-' || exit 1; ${UNINSTALL}`,
-    ],
-  ])('%s removes what killed installers have left', async (_, line) => {
+  test.each(
+    sampleEvery(
+      [
+        ['--uninstall', `${INSTALL} --uninstall`],
+        [
+          'the next installation',
+          `${INSTALL}; ! find . | grep -E '[.]new$|script-' || exit 1; ${UNINSTALL}`,
+        ],
+      ],
+      2,
+      1,
+    ),
+  )('%s removes what killed installers have left', async (_, line) => {
     const machine = await makeMachine({ commands: ['find'] });
     // This kills the script and the installer just before a rename.
     const hook = write(

@@ -24,7 +24,7 @@ import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
-import { sampleEvery } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 
 const SOURCE = 'fixtures/tiny-gemma4';
 const SMALL = 'fixtures/published/qwen3-moe';
@@ -229,37 +229,42 @@ describe('the mix search', () => {
     expect(await differing(refined, made('Q5_K_M_MIX', name))).not.toEqual([]);
   });
 
-  test('finds the same mix on a cluster as on one machine, and its release reproduces', async () => {
-    const hub = await startHub(await directoryRepository(join(root, SMALL), { name: 'org/model' }));
-    onTestFinished(() => hub.close());
-    const nas = await startCoordinator(scratch.path);
-    await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b', threads: 2 }]);
-    const release = async (...args: string[]): Promise<readonly RunEvent[]> => {
-      const all = ['release', 'org/model', ...TEXT, ...args, '--out', at('pool'), '--json'];
-      const running = startRun(all, nas.data, { HF_ENDPOINT: hub.url });
-      await running.done;
-      return running.events;
-    };
-    const pooled = mixOf(await release('--size', 'Q5_K_M'));
-    const alone = mixOf(
-      await run('quantize', SMALL, ...TEXT, '--size', 'Q5_K_M', '--out', at('alone')),
-    );
-    expect([pooled.probes, pooled.estimatedKld]).toEqual([alone.probes, alone.estimatedKld]);
-    await release('--type', 'Q5_K_M');
-    const folder = at('pool/m-GGUF');
-    expect(await differing(made('Q5_K_M_MIX', 'pool/m-GGUF'), made('Q5_K_M_MIX', 'alone'))).toEqual(
-      [],
-    );
-    expect(readFileSync(`${folder}/README.md`, 'utf8')).toContain('m-Q5_K_M_MIX.gguf');
-    await mustRunQuantd(['verify', folder, '--source', SMALL]);
-    const again = await mustRunQuantd([
-      'reproduce',
-      `${folder}/quantd.lock.json`,
-      '--source',
-      SMALL,
-      '--solo',
-      '--json',
-    ]);
-    expect(mixOf(parseEvents(again))).toBeUndefined();
-  });
+  soakTest(
+    'finds the same mix on a cluster as on one machine, and its release reproduces',
+    async () => {
+      const hub = await startHub(
+        await directoryRepository(join(root, SMALL), { name: 'org/model' }),
+      );
+      onTestFinished(() => hub.close());
+      const nas = await startCoordinator(scratch.path);
+      await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b', threads: 2 }]);
+      const release = async (...args: string[]): Promise<readonly RunEvent[]> => {
+        const all = ['release', 'org/model', ...TEXT, ...args, '--out', at('pool'), '--json'];
+        const running = startRun(all, nas.data, { HF_ENDPOINT: hub.url });
+        await running.done;
+        return running.events;
+      };
+      const pooled = mixOf(await release('--size', 'Q5_K_M'));
+      const alone = mixOf(
+        await run('quantize', SMALL, ...TEXT, '--size', 'Q5_K_M', '--out', at('alone')),
+      );
+      expect([pooled.probes, pooled.estimatedKld]).toEqual([alone.probes, alone.estimatedKld]);
+      await release('--type', 'Q5_K_M');
+      const folder = at('pool/m-GGUF');
+      expect(
+        await differing(made('Q5_K_M_MIX', 'pool/m-GGUF'), made('Q5_K_M_MIX', 'alone')),
+      ).toEqual([]);
+      expect(readFileSync(`${folder}/README.md`, 'utf8')).toContain('m-Q5_K_M_MIX.gguf');
+      await mustRunQuantd(['verify', folder, '--source', SMALL]);
+      const again = await mustRunQuantd([
+        'reproduce',
+        `${folder}/quantd.lock.json`,
+        '--source',
+        SMALL,
+        '--solo',
+        '--json',
+      ]);
+      expect(mixOf(parseEvents(again))).toBeUndefined();
+    },
+  );
 });

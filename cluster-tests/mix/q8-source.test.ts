@@ -26,6 +26,7 @@ import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const MODEL = 'fixtures/published/qwen3-moe';
 const TEXT = ['--chunks', '2', '--ctx', '64'];
@@ -252,7 +253,7 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
     );
   });
 
-  test('one machine, a stream and three machines make the same best file', async () => {
+  soakTest('one machine, a stream and three machines make the same best file', async () => {
     const named = 'publisher/base-GGUF:Q8_0';
     await mustRun('quantize', q8(), 'alone', BEST);
     await mustRun('quantize', named, 'streamed', [...BEST, '--stream']);

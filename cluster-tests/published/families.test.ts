@@ -20,7 +20,7 @@ import {
   startWorkers,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
-import { sampleCases, sampleEvery } from '../support/soak.ts';
+import { sampleCases, sampleEvery, soakTest } from '../support/soak.ts';
 import { addBiases } from './add-biases.ts';
 import { eightBitNames, models, promptsOf, published, recent } from './families.ts';
 import { writeEightBits } from './fp8.ts';
@@ -199,7 +199,7 @@ test('FP8 experts give the same result as a BF16 copy', async () => {
 });
 
 // Goal: several machines measure and quantize what one does. Method: the same matrix and file, byte for byte.
-test('a cluster matches one machine across model families', async () => {
+soakTest('a cluster matches one machine across model families', async () => {
   // forward/mixtures.test.ts runs these on a cluster.
   const elsewhere = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
   const all = [...names, ...eightBitNames].filter((name) => !elsewhere.includes(name));

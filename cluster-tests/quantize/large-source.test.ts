@@ -19,7 +19,7 @@ import { allocatedBytes, usedBytes, watchDisk } from '../support/disk-use.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
-import { sampleCases } from '../support/soak.ts';
+import { isLeftToSoak, sampleCases } from '../support/soak.ts';
 
 const TEXT = ['--chunks', '18', '--ctx', '16'];
 const PLAIN = ['--type', 'Q4_K_M', '--calibration', 'default', ...TEXT];
@@ -114,7 +114,9 @@ test('a plain type is the same with a new and with a cached imatrix, and so is i
   await expectSameResults(['score', file, ...TEXT]);
 });
 
-test.skipIf(requireOrSkip('a nearly full disk', whyNoRoot()))(
+test.skipIf(
+  isLeftToSoak('the smallest disk for --best') || requireOrSkip('a nearly full disk', whyNoRoot()),
+)(
   '--best on the smallest disk that it accepts needs one more read, and leaves the reserve free',
   async () => {
     await withSmallDisk(at('full'), '2g', async ({ path }) => {

@@ -22,7 +22,7 @@ import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { measuredPast, startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
-import { isLeftToSoak, soakTest } from '../support/soak.ts';
+import { isLeftToSoak, sampleEvery, soakTest } from '../support/soak.ts';
 
 // Its rows take K types.
 const SOURCE = 'fixtures/tiny-gemma4-k';
@@ -167,13 +167,18 @@ test('the saved recipe rebuilds the same file, and reuses kept Gram matrices', a
   expect(eventsOf(events, 'progress').map(({ stage }) => stage)).not.toContain('measure');
 });
 
-test.each([
-  { signal: 'SIGTERM', before: 16, after: 1, keepsWindows: true },
-  // A single thread stores every window.
-  { signal: 'SIGKILL', before: 1, after: 16, keepsWindows: true },
-  // More threads store them once a minute, and this calibration is shorter.
-  { signal: 'SIGKILL', before: 3, after: 64, keepsWindows: false },
-])(
+test.each(
+  sampleEvery(
+    [
+      { signal: 'SIGTERM', before: 16, after: 1, keepsWindows: true },
+      // A single thread stores every window.
+      { signal: 'SIGKILL', before: 1, after: 16, keepsWindows: true },
+      // More threads store them once a minute, and this calibration is shorter.
+      { signal: 'SIGKILL', before: 3, after: 64, keepsWindows: false },
+    ],
+    2,
+  ),
+)(
   'after $signal, a run on $before threads resumes on $after',
   async ({ signal, before, after, keepsWindows }) => {
     const [out, data] = [`killed-${before}`, `killed-data-${before}`];

@@ -31,6 +31,7 @@ import {
   parseEvents,
   runQuantd,
 } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 
 const SEED = Number(process.env['QUANTD_TEST_SEED'] ?? 1);
 const SOURCE = join(root, 'fixtures/published/qwen3');
@@ -119,12 +120,17 @@ async function findFault(args: readonly string[], data = at('data')) {
   return parseEvents(await runQuantd([...args, '--json'], { data })).at(-1);
 }
 
-test.each([
-  { machine: 'new', isOld: true },
-  { machine: 'nas', isOld: false },
-  { machine: 'attic', isOld: true },
-  { machine: 'studio', isOld: false },
-])(
+test.each(
+  sampleEvery(
+    [
+      { machine: 'new', isOld: true },
+      { machine: 'nas', isOld: false },
+      { machine: 'attic', isOld: true },
+      { machine: 'studio', isOld: false },
+    ],
+    3,
+  ),
+)(
   'a daemon leaves scattered files alone, and cleans up its own: $machine',
   async ({ machine, isOld }) => {
     const [rng, foreign] = [rngOf(SEED + machine.length), new ForeignFiles()];

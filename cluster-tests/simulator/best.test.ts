@@ -9,6 +9,7 @@
 import { describe, expect, test } from 'vitest';
 import { gramBytes } from '../../daemon/core/importance/gram.ts';
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
+import { sampleCount, soakTest } from '../support/soak.ts';
 import { expectEvents, findEventMs } from './expect-events.ts';
 import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
 import { calmCalibration, type MeasureScenario, type PlannedFailure } from './scenario.ts';
@@ -22,7 +23,7 @@ const calm = (workers: number): Partial<MeasureScenario> => ({
 
 testSeeds(
   '--best matches a single-machine run despite random failures',
-  { from: 1, to: 10 },
+  { from: 1, to: sampleCount(10, 4) },
   simulateBest,
   'npm run simulate -- --best --seed',
 );
@@ -166,7 +167,7 @@ describe('a single machine that keeps its windows in memory', () => {
     expect(Math.max(...repeated)).toBeLessThanOrEqual(60_000 / 1200 + WINDOW_STEPS);
   });
 
-  test('loses one window to a power cut if each takes over a minute', async () => {
+  soakTest('loses one window to a power cut if each takes over a minute', async () => {
     const repeated = await countRepeated(4000, { kind: 'power cut', awayMs: 10 });
     expect(Math.max(...repeated)).toBeLessThanOrEqual(WINDOW_STEPS);
   });

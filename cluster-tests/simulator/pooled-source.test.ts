@@ -7,6 +7,7 @@
  */
 
 import { expect, test } from 'vitest';
+import { sampleCount, sampleEvery } from '../support/soak.ts';
 import { expectEvents, findEventMs } from './expect-events.ts';
 import { calmCalibration, type MeasureScenario } from './scenario.ts';
 import {
@@ -35,14 +36,14 @@ const countFetches = ({ trace }: Outcome, machine: string): number =>
 
 testSeeds(
   'a pooled source gives the results of a single machine despite random failures',
-  { from: 1, to: 4 },
+  { from: 1, to: sampleCount(4, 2) },
   simulatePooledBest,
   'npm run simulate -- --best --pooled --seed',
 );
 
 testSeeds(
   'two windows at once give the results of a single machine despite random failures',
-  { from: 1, to: 3 },
+  { from: 1, to: sampleCount(3, 2) },
   simulatePipelinedBest,
   'npm run simulate -- --best --pipelined --seed',
 );
@@ -119,10 +120,15 @@ test('a coordinator without space runs its layers from the disks of its workers'
   expectEvents(outcome, [/copies a segment/]);
 });
 
-test.each([
-  ['a worker', 1],
-  ['the coordinator', 0],
-])('workers download nothing again after %s restarts', async (_, machine) => {
+test.each(
+  sampleEvery(
+    [
+      ['a worker', 1],
+      ['the coordinator', 0],
+    ],
+    2,
+  ),
+)('workers download nothing again after %s restarts', async (_, machine) => {
   const undisturbed = await play(troubled);
   const atMs = findEventMs(undisturbed, /"keepsSums":true/);
   const misfortunes = [{ atMs, machine, what: { kind: 'kill', awayMs: 1000 } }] as const;

@@ -23,6 +23,7 @@ import { layerCosts } from '../../daemon/core/schedule/layer-costs.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { writePublishedCheckpoint } from '../support/checkpoints/generate.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { type TimedRelease, timeRelease } from './timed-release.ts';
 
 // Q4_K_S stands for a mix.
@@ -90,13 +91,19 @@ beforeAll(async () => {
   };
 }, 120_000);
 
-test.each([
-  ['one machine', [1], LAN_BYTES_PER_SECOND, 84],
-  ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 36.5],
-  ['eight machines', [1, 1, 1, 1, 1, 1, 1, 1], LAN_BYTES_PER_SECOND, 31.5],
-  ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 39],
-  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 69],
-])(
+test.each(
+  sampleEvery(
+    [
+      ['one machine', [1], LAN_BYTES_PER_SECOND, 84],
+      ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 36.5],
+      ['eight machines', [1, 1, 1, 1, 1, 1, 1, 1], LAN_BYTES_PER_SECOND, 31.5],
+      ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 39],
+      ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 69],
+    ],
+    2,
+    1,
+  ),
+)(
   '%s: %j at %d bytes a second take at most %d minutes',
   async (_, speeds, bytesPerSecond, most) => {
     const { weightsSent, ...stages } = await timeRelease(release, { speeds, bytesPerSecond });

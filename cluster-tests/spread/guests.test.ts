@@ -104,21 +104,25 @@ soakTest(
   600_000,
 );
 
-test('two guests that agree on another chat template are rejected and banned', async () => {
-  const { release, join } = queue;
-  const shed = await queue.startCoordinator('shed');
-  const forgers = await Promise.all(
-    ['left', 'right'].map((name) => join(shed, name, { ...GUEST_OF_A, kernels: 'template' })),
-  );
-  const run = startRun([...release('forged', ['a']), '--spread'], shed.data);
-  await run.until(
-    (event) => event.type === 'notice' && /rejected: the header of .* source/.test(event.text),
-  );
-  await join(shed, 'trusted');
-  await run.done;
-  await queue.expectSame('forged', 'a');
-  expect(await Promise.all(forgers.map(({ ended }) => ended))).toEqual([3, 3]);
-}, 600_000);
+soakTest(
+  'two guests that agree on another chat template are rejected and banned',
+  async () => {
+    const { release, join } = queue;
+    const shed = await queue.startCoordinator('shed');
+    const forgers = await Promise.all(
+      ['left', 'right'].map((name) => join(shed, name, { ...GUEST_OF_A, kernels: 'template' })),
+    );
+    const run = startRun([...release('forged', ['a']), '--spread'], shed.data);
+    await run.until(
+      (event) => event.type === 'notice' && /rejected: the header of .* source/.test(event.text),
+    );
+    await join(shed, 'trusted');
+    await run.done;
+    await queue.expectSame('forged', 'a');
+    expect(await Promise.all(forgers.map(({ ended }) => ended))).toEqual([3, 3]);
+  },
+  600_000,
+);
 
 soakTest(
   'a trusted machine repeats the run while guests upload slowly',

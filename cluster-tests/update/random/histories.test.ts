@@ -14,7 +14,7 @@ import { PUBLISHERS, randomSteps } from './steps.ts';
 import { World } from './world.ts';
 
 const STEPS = 30;
-const SEEDS = Array.from({ length: sampleCount(100, 8) }, (_, at) => at + 1);
+const SEEDS = Array.from({ length: sampleCount(100, 4) }, (_, at) => at + 1);
 
 let me: Publisher;
 const endings: string[] = [];
