@@ -114,6 +114,7 @@ const parts = [
     'run',
     ...filesWith('support/soak.ts').filter((file) => !HAS_OWN_PART.test(file)),
     'cluster-tests/simulator/seeds-',
+    'cluster-tests/home-lab/month.test.ts',
   ],
   [
     'property tests with a new seed',

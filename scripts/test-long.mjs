@@ -2,7 +2,8 @@
 //   npm run test:long
 //   npm run test:long -- downloads wine      only these areas: `kernels`, `macos`, or a part of the path of test files
 // @ts-check
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { provide } from './debian-packages.mjs';
 import { setup } from './setup.mjs';
 import { runTests } from './testing/run-tests.mjs';
@@ -36,7 +37,6 @@ const TOOLS = {
   wget: ['wget'],
   zip: ['zip'],
   shellcheck: ['shellcheck'],
-  debootstrap: ['debootstrap'],
   'desktop-file-validate': ['desktop-file-utils'],
   chromium: ['chromium', 'fonts-dejavu-core'],
 };
@@ -48,8 +48,8 @@ const TOOL_MISSING = 3;
 const isInArea = (area, name) => name.includes(area.replace(/s$/, ''));
 
 /** @param {string[]} command a script and its arguments */
-function runScript(...command) {
-  const { status } = spawnSync(process.execPath, command, { stdio: 'inherit' });
+async function runScript(...command) {
+  const [status] = await once(spawn(process.execPath, command, { stdio: 'inherit' }), 'close');
   return status === 0 || (status === TOOL_MISSING && process.env.CI === undefined);
 }
 
@@ -69,9 +69,11 @@ const isChosen = (name) => areas.length === 0 || areas.some((area) => isInArea(a
 await setup({ dev: true });
 provide(Object.keys(TOOLS), Object.values(TOOLS).flat());
 // Several test files need it at once.
-runScript('kernels/build.mjs', '--only-ptx');
+await runScript('kernels/build.mjs', '--only-ptx');
 const scripts = Object.entries(SCRIPTS).filter(([name]) => isChosen(name));
-const failedScripts = scripts.filter(([, script]) => !runScript(script));
+// Together, since each leaves a core idle at times.
+const passed = await Promise.all(scripts.map(([, script]) => runScript(script)));
+const failedScripts = scripts.filter((_, at) => !passed[at]);
 const { hasPassed } = await runTests(longFiles.filter(isChosen), 'long');
 for (const [, script] of failedScripts) console.log(`FAILED  ${script}`);
 process.exitCode = hasPassed && failedScripts.length === 0 ? 0 : 1;

@@ -12,90 +12,97 @@ import { describe, expect, test } from 'vitest';
 import { withExpertCache } from '../../proto/reports/expert-cache.ts';
 import { root } from '../support/built.ts';
 import { requireOrSkip } from '../support/privileges.ts';
+import { soakTest } from '../support/soak.ts';
 import { enter, look, press, sees, whyNoBrowser } from './browser.ts';
 import { OPEN_MODEL, readLine, untilEstimated, useDesks } from './desk.ts';
 
 describe.skipIf(requireOrSkip('the form in a browser', whyNoBrowser))('the form', () => {
   const makeDesk = useDesks();
 
-  test('survives a reload and Back, remembers the memory, and refuses a wrong size', async () => {
-    const desk = await makeDesk();
-    const page = await desk.open();
-    const readCommand = () => readLine(page, 'The same in a terminal');
-    const field = (label: string) => page.getByLabel(label, { exact: true });
-    await enter(page, 'Model', OPEN_MODEL);
-    await enter(page, 'RAM', '24');
-    await page.locator('.types label', { hasText: 'Q4_K_M' }).click();
-    // The error grows upwards, so a line without zigzags only descends. It leaves out some points of this model.
-    const line = (await page.locator('.size-chart polyline').getAttribute('points')) ?? '';
-    const depths = line.split(' ').map((point) => Number(point.split(',')[1]));
-    expect(depths).toEqual(depths.toSorted((a, b) => a - b));
-    expect(depths.length).toBeLessThan(await page.locator('.size-chart .point').count());
-    await page.getByRole('radio', { name: 'Quick file' }).check();
-    await field('Context').selectOption('131072');
-    await sees(page, 'The model was not trained for such a long context.');
-    await look(page, 'long-context');
-    await field('Context').selectOption('2048');
-    await expect
-      .poll(readCommand, { timeout: 60_000 })
-      .toMatch(/--type Q4_K_M --cal.*--fits-ctx 2048/);
-    const command = await readCommand();
-    await page.reload();
-    expect(await readCommand()).toBe(command);
+  soakTest(
+    'survives a reload and Back, remembers the memory, and refuses a wrong size',
+    async () => {
+      const desk = await makeDesk();
+      const page = await desk.open();
+      const readCommand = () => readLine(page, 'The same in a terminal');
+      const field = (label: string) => page.getByLabel(label, { exact: true });
+      await enter(page, 'Model', OPEN_MODEL);
+      await enter(page, 'RAM', '24');
+      await page.locator('.types label', { hasText: 'Q4_K_M' }).click();
+      // The error grows upwards, so a line without zigzags only descends. It leaves out some points of this model.
+      const line = (await page.locator('.size-chart polyline').getAttribute('points')) ?? '';
+      const depths = line.split(' ').map((point) => Number(point.split(',')[1]));
+      expect(depths).toEqual(depths.toSorted((a, b) => a - b));
+      expect(depths.length).toBeLessThan(await page.locator('.size-chart .point').count());
+      await page.getByRole('radio', { name: 'Quick file' }).check();
+      await field('Context').selectOption('131072');
+      await sees(page, 'The model was not trained for such a long context.');
+      await look(page, 'long-context');
+      await field('Context').selectOption('2048');
+      await expect
+        .poll(readCommand, { timeout: 60_000 })
+        .toMatch(/--type Q4_K_M --cal.*--fits-ctx 2048/);
+      const command = await readCommand();
+      await page.reload();
+      expect(await readCommand()).toBe(command);
 
-    await enter(page, 'Model', `hf_${'a'.repeat(34)}`);
-    expect(page.url()).not.toContain('hf_');
-    await page.goBack();
-    expect(await readCommand()).toBe(command);
+      await enter(page, 'Model', `hf_${'a'.repeat(34)}`);
+      expect(page.url()).not.toContain('hf_');
+      await page.goBack();
+      expect(await readCommand()).toBe(command);
 
-    for (const text of ['abc', '', '16000']) {
-      await enter(page, 'RAM', text);
-      await sees(page, 'Enter a number of GB');
-      expect(await page.getByText(/^(Start|A file of)/).count()).toBe(0);
-      expect(await page.getByRole('radio').count()).toBe(0);
-    }
-    await look(page, 'wrong-size');
-    await enter(page, 'RAM', '24');
-    await press(page, 'Start the quick file');
-    expect(await readLine(page, 'Run it with llama.cpp')).toContain('-c 2048');
-    // Only a model that exceeds a real card gets a command with the expert cache.
-    await page.route('**/results', async (route) => {
-      const [result] = await (await route.fetch()).json();
-      const cacheCommand = withExpertCache(result.usage.command, { mebibytes: 4000, ramBytes: 0 });
-      await route.fulfill({ json: [{ ...result, usage: { ...result.usage, cacheCommand } }] });
-    });
-    expect(await readLine(page, 'from llama.cpp v1.0.0 on')).toContain('--moe-cache-mib 4000');
-    await look(page, 'expert-cache');
-    await page.unrouteAll({ behavior: 'wait' });
+      for (const text of ['abc', '', '16000']) {
+        await enter(page, 'RAM', text);
+        await sees(page, 'Enter a number of GB');
+        expect(await page.getByText(/^(Start|A file of)/).count()).toBe(0);
+        expect(await page.getByRole('radio').count()).toBe(0);
+      }
+      await look(page, 'wrong-size');
+      await enter(page, 'RAM', '24');
+      await press(page, 'Start the quick file');
+      expect(await readLine(page, 'Run it with llama.cpp')).toContain('-c 2048');
+      // Only a model that exceeds a real card gets a command with the expert cache.
+      await page.route('**/results', async (route) => {
+        const [result] = await (await route.fetch()).json();
+        const cacheCommand = withExpertCache(result.usage.command, {
+          mebibytes: 4000,
+          ramBytes: 0,
+        });
+        await route.fulfill({ json: [{ ...result, usage: { ...result.usage, cacheCommand } }] });
+      });
+      expect(await readLine(page, 'from llama.cpp v1.0.0 on')).toContain('--moe-cache-mib 4000');
+      await look(page, 'expert-cache');
+      await page.unrouteAll({ behavior: 'wait' });
 
-    const next = await desk.open();
-    await next.route('**/setup', async (route) => {
-      const setup = await (await route.fetch()).json();
-      const computer = { ...setup.computer, card: undefined, unknownCard: 'Radeon' };
-      await route.fulfill({ json: { ...setup, computer } });
-    });
-    await next.reload();
-    await enter(next, 'Model', join(root, 'fixtures/published/gemma3-vision'));
-    expect(await next.getByLabel('RAM', { exact: true }).inputValue()).toBe('24');
-    expect(await next.getByLabel('Context').inputValue()).toBe('2048');
-    await press(next, 'Use these');
-    expect(await next.locator(':focus').getAttribute('id')).toBe('ram');
-    await sees(next, 'reads images');
-    await sees(next, 'How much memory does your graphics card (Radeon) have?');
-    await look(next, 'vision');
-    await press(next, 'Start');
-    await expect
-      .poll(() => readLine(next, 'Run it with llama.cpp'), { timeout: 60_000 })
-      .toContain('--mmproj');
-    await next.unrouteAll({ behavior: 'wait' });
+      const next = await desk.open();
+      await next.route('**/setup', async (route) => {
+        const setup = await (await route.fetch()).json();
+        const computer = { ...setup.computer, card: undefined, unknownCard: 'Radeon' };
+        await route.fulfill({ json: { ...setup, computer } });
+      });
+      await next.reload();
+      await enter(next, 'Model', join(root, 'fixtures/published/gemma3-vision'));
+      expect(await next.getByLabel('RAM', { exact: true }).inputValue()).toBe('24');
+      expect(await next.getByLabel('Context').inputValue()).toBe('2048');
+      await press(next, 'Use these');
+      expect(await next.locator(':focus').getAttribute('id')).toBe('ram');
+      await sees(next, 'reads images');
+      await sees(next, 'How much memory does your graphics card (Radeon) have?');
+      await look(next, 'vision');
+      await press(next, 'Start');
+      await expect
+        .poll(() => readLine(next, 'Run it with llama.cpp'), { timeout: 60_000 })
+        .toContain('--mmproj');
+      await next.unrouteAll({ behavior: 'wait' });
 
-    const textOnly = join(desk.home, 'text-only');
-    cpSync(join(root, 'fixtures/published/gemma3-vision'), textOnly, { recursive: true });
-    rmSync(join(textOnly, 'preprocessor_config.json'));
-    await enter(next, 'Model', textOnly);
-    await sees(next, 'the file will read only text');
-    await look(next, 'text-only');
-  });
+      const textOnly = join(desk.home, 'text-only');
+      cpSync(join(root, 'fixtures/published/gemma3-vision'), textOnly, { recursive: true });
+      rmSync(join(textOnly, 'preprocessor_config.json'));
+      await enter(next, 'Model', textOnly);
+      await sees(next, 'the file will read only text');
+      await look(next, 'text-only');
+    },
+  );
 
   test('understands a pasted folder, and makes a new one', async () => {
     const desk = await makeDesk();

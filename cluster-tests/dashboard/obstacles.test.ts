@@ -52,34 +52,37 @@ async function stallFirstRun({ hub, data }: Desk): Promise<void> {
 describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page', () => {
   const makeDesk = useDesks();
 
-  test('explains a mistyped name and an unsupported family, and asks for the base of an adapter', async () => {
-    const desk = await makeDesk();
-    const config = JSON.stringify({ architectures: ['GPT2LMHeadModel'], model_type: 'gpt2' });
-    const weights = readFileSync(join(CHECKPOINT, 'model.safetensors'));
-    const files = { 'config.json': config, 'model.safetensors': weights };
-    desk.hub.serve(memoryRepository(files, { name: 'test-org/old' }));
-    const page = await desk.open();
-    await enter(page, 'Model', 'test-org/Tiny-Cat');
-    await sees(page, 'The repository does not exist, or is private');
-    await sees(page, /^Check the spelling/);
-    await look(page, 'mistyped');
-    await enter(page, 'Model', 'test-org/old');
-    await sees(page, 'does not support this model architecture');
-    await sees(page, 'GPT2LMHeadModel');
-    await sees(page, 'A quick file can still be made from its BF16 or F16 GGUF');
-    await look(page, 'unsupported');
-    expect(await startButton(page).count()).toBe(0);
+  soakTest(
+    'explains a mistyped name and an unsupported family, and asks for the base of an adapter',
+    async () => {
+      const desk = await makeDesk();
+      const config = JSON.stringify({ architectures: ['GPT2LMHeadModel'], model_type: 'gpt2' });
+      const weights = readFileSync(join(CHECKPOINT, 'model.safetensors'));
+      const files = { 'config.json': config, 'model.safetensors': weights };
+      desk.hub.serve(memoryRepository(files, { name: 'test-org/old' }));
+      const page = await desk.open();
+      await enter(page, 'Model', 'test-org/Tiny-Cat');
+      await sees(page, 'The repository does not exist, or is private');
+      await sees(page, /^Check the spelling/);
+      await look(page, 'mistyped');
+      await enter(page, 'Model', 'test-org/old');
+      await sees(page, 'does not support this model architecture');
+      await sees(page, 'GPT2LMHeadModel');
+      await sees(page, 'A quick file can still be made from its BF16 or F16 GGUF');
+      await look(page, 'unsupported');
+      expect(await startButton(page).count()).toBe(0);
 
-    const base = join(root, 'fixtures/published/llama3');
-    cpSync(join(root, 'fixtures/adapters/llama-lora'), join(desk.home, 'my-adapter'), {
-      recursive: true,
-    });
-    await enter(page, 'Model', '~/my-adapter');
-    await enter(page, 'Base that the adapter was trained on', base);
-    await untilEstimated(page);
-    expect(await readLine(page, 'The same in a terminal')).toContain(`--base ${base}`);
-    await look(page, 'adapter');
-  });
+      const base = join(root, 'fixtures/published/llama3');
+      cpSync(join(root, 'fixtures/adapters/llama-lora'), join(desk.home, 'my-adapter'), {
+        recursive: true,
+      });
+      await enter(page, 'Model', '~/my-adapter');
+      await enter(page, 'Base that the adapter was trained on', base);
+      await untilEstimated(page);
+      expect(await readLine(page, 'The same in a terminal')).toContain(`--base ${base}`);
+      await look(page, 'adapter');
+    },
+  );
 
   test('asks for the token of a gated model, and never reveals it', async () => {
     const desk = await makeDesk();

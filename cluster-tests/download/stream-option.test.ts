@@ -110,7 +110,7 @@ test('a calibrated model without its MTP layer needs only one download', async (
   expect(downloads).toBeLessThanOrEqual(1);
 });
 
-test('a split GGUF with a given imatrix needs only one download', async () => {
+soakTest('a split GGUF with a given imatrix needs only one download', async () => {
   const checkpoint = serve('tiny-gemma4', 1);
   await quantize('ordinary', checkpoint, [
     '--type',
@@ -158,7 +158,7 @@ const unusual = ['tiny-gemma4-e', 'published/qwen4-exp', 'published/gemma4-moe-v
 const all = [...models.map(({ name }) => name), ...eightBitNames].map(
   (name) => `published/${name}`,
 );
-test.each(sampleCases([...new Set([...unusual, ...all])], unusual))(
+test.each(sampleCases([...new Set([...unusual, ...all])], unusual.slice(0, 2)))(
   '%s is refined with scaled channels in one download',
   async (name) => {
     const output = 'name = "scaled"\nftype = "Q4_K_M"\nscale = true\nrefine = true';
@@ -255,7 +255,7 @@ function serveOverflowing(): Repository {
 
 const OVERFLOWING = ['--type', 'Q4_K_M_R', '--token-embedding-type', 'BF16', ...CALIBRATION];
 
-test('chunks that overflow are left out', async () => {
+soakTest('chunks that overflow are left out', async () => {
   const { events } = await compare(serveOverflowing(), OVERFLOWING);
   expect(JSON.stringify(events)).toContain('the calibration starts again');
 });

@@ -1,7 +1,7 @@
 /**
  * Goal: a home lab runs for a month without anybody typing on a worker. Every file is right, and no daemon grows.
  * Method: nights of tiny models on three members and two guests, with pauses, restarts, a full disk, failed runs and
- * one upgrade. The soak has 20 nights of ten models, and CI three nights of two.
+ * one upgrade. Only the soak runs it.
  *
  * @module-tag long
  */
@@ -25,7 +25,6 @@ import { openFiles } from '../support/open-files.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { type SmallDisk, withSmallDisk } from '../support/small-disk.ts';
-import { sampleCount } from '../support/soak.ts';
 import {
   anonymousBytes,
   type Installation,
@@ -35,8 +34,8 @@ import {
   WAIT,
 } from './lab.ts';
 
-const NIGHTS = sampleCount(20, 3);
-const MODELS_PER_NIGHT = sampleCount(10, 2);
+const NIGHTS = 20;
+const MODELS_PER_NIGHT = 10;
 const SOURCE = join(root, 'fixtures/published/smollm');
 const NIGHT = { timeout: 600_000, interval: 250 };
 // Their limits are in bytes and days (docs/runs.md), which a month of tiny models does not reach.

@@ -17,7 +17,7 @@ import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
-import { isLeftToSoak, isSoak } from '../support/soak.ts';
+import { isLeftToSoak, isSoak, soakTest } from '../support/soak.ts';
 import { anonymousBytes, labIn, processorMs, statusOf, typeOn, WAIT } from './lab.ts';
 
 const scratch = await makeScratch('pause');
@@ -90,34 +90,38 @@ test('a worker that is paused in mid-layer is free within ten seconds, and works
   expect(digestsOf(at('paused'))).toEqual(digestsOf(at('best')));
 }, 1_200_000);
 
-test('a paused coordinator leaves the run to its worker, and waits and says why when that pauses too', async () => {
-  const nas = await lab.start('nas2', ['up', '--listen', '127.0.0.1:0', '--threads', '1']);
-  const tower = await lab.join(nas, 'tower2');
-  const run = startRun(quantize('waited', ...CALIBRATED), nas.data);
-  await expect.poll(() => stepsOf(tower), WAIT).toBeGreaterThan(0);
-  await typeOn(tower, 'pause');
-  await typeOn(nas, 'pause', '--for', '3h');
-  await run.until((event) => event.type === 'waits');
-  await Promise.all([expectFreed(nas), expectFreed(tower)]);
-  expect(parseEvents(await runQuantd(['runs', '--json'], nas))).toMatchObject([
-    {
-      state: 'waits',
-      why: expect.stringMatching(
-        /^nas2 is paused by its owner until .*; tower2 is paused by its owner$/,
-      ),
-    },
-  ]);
+soakTest(
+  'a paused coordinator leaves the run to its worker, and waits and says why when that pauses too',
+  async () => {
+    const nas = await lab.start('nas2', ['up', '--listen', '127.0.0.1:0', '--threads', '1']);
+    const tower = await lab.join(nas, 'tower2');
+    const run = startRun(quantize('waited', ...CALIBRATED), nas.data);
+    await expect.poll(() => stepsOf(tower), WAIT).toBeGreaterThan(0);
+    await typeOn(tower, 'pause');
+    await typeOn(nas, 'pause', '--for', '3h');
+    await run.until((event) => event.type === 'waits');
+    await Promise.all([expectFreed(nas), expectFreed(tower)]);
+    expect(parseEvents(await runQuantd(['runs', '--json'], nas))).toMatchObject([
+      {
+        state: 'waits',
+        why: expect.stringMatching(
+          /^nas2 is paused by its owner until .*; tower2 is paused by its owner$/,
+        ),
+      },
+    ]);
 
-  expect(await typeOn(nas, 'resume', 'tower2')).toContain('tower2 is still paused by its owner');
-  const refused = await runQuantd(['resume', 'nas2'], tower);
-  expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('QD-8601')]);
+    expect(await typeOn(nas, 'resume', 'tower2')).toContain('tower2 is still paused by its owner');
+    const refused = await runQuantd(['resume', 'nas2'], tower);
+    expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('QD-8601')]);
 
-  await typeOn(tower, 'resume');
-  const { contribution } = await run.done;
-  expect(contribution?.quantizing).toBeGreaterThan(0.9);
-  expect(digestsOf(at('waited'))).toEqual(digestsOf(at('calibrated')));
-  expect(run.events.filter(({ type }) => type === 'output')).toHaveLength(1);
-}, 600_000);
+    await typeOn(tower, 'resume');
+    const { contribution } = await run.done;
+    expect(contribution?.quantizing).toBeGreaterThan(0.9);
+    expect(digestsOf(at('waited'))).toEqual(digestsOf(at('calibrated')));
+    expect(run.events.filter(({ type }) => type === 'output')).toHaveLength(1);
+  },
+  600_000,
+);
 
 const FULL_DISK = 'a worker with a full disk';
 

@@ -23,6 +23,7 @@ import {
 import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 
 // Debian 12 and Ubuntu 24.04 have Node 18.
 const OLD_NODE = '18.20.4';
@@ -40,9 +41,11 @@ interface Machine {
   paste(line: string): Terminal;
 }
 
-const reason = whyNoNamespaces() ?? whyNoDebianRoot();
+const isLeftOut =
+  isLeftToSoak('a bare machine') ||
+  requireOrSkip('a bare machine', whyNoNamespaces() ?? whyNoDebianRoot());
 
-describe.skipIf(requireOrSkip('a bare machine', reason))('on minimal Debian', () => {
+describe.skipIf(isLeftOut)('on minimal Debian', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   let network: TestNetwork | undefined;
   let nas: Machine;

@@ -23,7 +23,7 @@ import {
   parseEvents,
   runQuantd,
 } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
+import { isLeftToSoak, soakTest } from '../support/soak.ts';
 
 const MODEL = join(published, 'gemma4-moe-vision');
 const HEAD = join(published, 'gemma4-assistant');
@@ -116,7 +116,7 @@ test("the plan lists the encoders and the MTP head, and another model's head is 
 const hasGo = spawnSync('go', ['version']).status === 0;
 if (!hasGo) console.warn("Ollama's template: left out, no go in PATH");
 
-test.skipIf(!hasGo)(
+test.skipIf(isLeftToSoak("Ollama's template in Go") || !hasGo)(
   "Ollama's Go template renders the same text as the model's Jinja template",
   () => {
     const messages = ['system', 'user', 'assistant', 'user', 'assistant', 'user'].map((role, n) => {

@@ -234,7 +234,7 @@ describe('tuning gives identical output', () => {
     expect(events.find((event) => event.type === 'copied')?.sha256).toBe(PINNED_TUNING.sha256);
   });
 
-  test('on three machines, of which one is killed', async () => {
+  soakTest('on three machines, of which one is killed', async () => {
     const nas = await startCoordinator(scratch.path);
     const workers = await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b' }]);
     const running = startRun(argsOf('pooled.gguf'), nas.data);
