@@ -155,7 +155,8 @@ soakTest('machines that download their own parts make the same encoders', async 
     const joining = ['join', nas.token, '--name', 'attic', '--threads', '1'];
     await startDaemon(joining, { data: at('attic'), environment });
     await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
-    const measured = ['--calibration', 'fixtures/calibration.txt', '--ctx', '64', '--chunks', '2'];
+    const text = ['--calibration', 'fixtures/calibration.txt'];
+    const measured = [...text, '--ctx', '64', '--chunks', '2'];
     const options = ['--type', 'Q4_0', '--no-score', '--mtp', 'test-org/head', ...measured];
     await mustRunQuantd(wordsOf('test-org/tiny', 'pool', ...options), {
       data: nas.data,
@@ -164,7 +165,7 @@ soakTest('machines that download their own parts make the same encoders', async 
     expect(ggufsOf('pool')).toEqual(COMPANIONS.slice(1));
     const lock = at('pool', 'Tiny-GGUF', 'quantd.lock.json');
     // Alone, and from the repositories that the lockfile names.
-    await mustRunQuantd(['reproduce', lock], { data: at('data'), environment });
+    await mustRunQuantd(['reproduce', lock, ...text], { data: at('data'), environment });
   } finally {
     await hub.close();
   }
