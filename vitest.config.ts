@@ -22,7 +22,7 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/published/real-experts.test.ts');
   // Minutes of restarts, and of planning; the simulator crashes machines in every run.
   soakTests.push('cluster-tests/cluster/{random-kills,busy-coordinator}.test.ts');
-  // Each of its events has a shorter test in that folder.
+  // Minutes of five daemons; pauses, limits and upgrades have shorter tests.
   soakTests.push('cluster-tests/home-lab/month.test.ts');
   // More of the same seeds; seeds-1 has 200.
   soakTests.push('cluster-tests/simulator/seeds-{2,3,4}.test.ts');

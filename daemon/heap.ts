@@ -3,8 +3,9 @@
 import process from 'node:process';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-// V8 counts buffers as heap, and by default marks all of it every second while activations are transferred. A small
-// heap may therefore triple. A large one, such as that of a plan for a model of 1 T, cannot afford that.
+// V8 counts buffers as heap, and by default marks the whole heap every second while activations are transferred: 5 % of
+// the time on single-core machines. Letting a small heap triple avoids that, for 20 MB more memory. Tripling a large
+// heap, as when a 1 T model is planned, would take too much memory.
 const GROWTH_PERCENT = { small: 200, large: 40 };
 const LARGE_HEAP_BYTES = 192 * 1024 * 1024;
 // Any changed flag makes V8 reject the precompiled code of Node's own modules, which slows down a short run.

@@ -71,7 +71,7 @@ provide(Object.keys(TOOLS), Object.values(TOOLS).flat());
 // Several test files need it at once.
 await runScript('kernels/build.mjs', '--only-ptx');
 const scripts = Object.entries(SCRIPTS).filter(([name]) => isChosen(name));
-// Together, since each leaves a core idle at times.
+// The scripts run at the same time, since each of them often leaves a core idle.
 const passed = await Promise.all(scripts.map(([, script]) => runScript(script)));
 const failedScripts = scripts.filter((_, at) => !passed[at]);
 const { hasPassed } = await runTests(longFiles.filter(isChosen), 'long');
